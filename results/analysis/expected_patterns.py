@@ -79,7 +79,9 @@ def is_named(failure: Failure, name: str) -> bool:
     if name.strip() in INVARIANTS:  # same-state is not same-log-same-state
         return name.strip() == rule
     signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, rule)))
-    return bool(words) and words <= (signature | title | {"violated"} if title and title <= words else signature)
+    if title and title <= words:
+        signature |= title | {"violated"}
+    return bool(words) and words <= signature
 
 
 def _contains(message: str, text: str) -> bool:

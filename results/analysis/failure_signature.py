@@ -49,13 +49,17 @@ _SYNONYMS: Final = {
     "counter-too-low": "counter-too-high",
     "lost-element": "lost",
 }
-"""Chance decides between these: which request a bug has hit, the sign of its amount, or which checker is first."""
+"""Kinds of anomaly that count as one symptom. Which of them a bug causes depends on chance: on the request that it hit,
+on the sign of an amount, or on which checker reports it first."""
 _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 """Earlier releases gave this site to crashes whose error they did not recognize."""
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
+_NO_CAUSE: Final = Cause(rule="", text="", claims=())
 
 
 class Failure(msgspec.Struct, frozen=True, order=True):
+    """The signature of one symptom. A field that a run or an earlier release left empty is unknown."""
+
     system: str
     workload: str
     """Empty for checkers that examine the whole run."""
@@ -73,7 +77,7 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     cannot_restart: bool = False
     """True if the crash kept its server from ever starting again. It does not tell two failures apart."""
     trigger: str = ""
-    """The class of its trigger, if a search has listed it (triggers.py). Without one, a failure matches any."""
+    """The class of fault that it needs (triggers.py). Only the bugs of a search have one."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
@@ -89,15 +93,19 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         return self._name == other._name and self._details_agree(other)
 
     def _details_agree(self, other: Failure) -> bool:
-        sites = ("" if _EARLIER_EXIT_SITE.fullmatch(each.site) else innermost(each.site) for each in (self, other))
-        return _agree(*sites) and _triggers_agree({self.trigger, other.trigger})
+        return _agree(self._known_site, other._known_site) and _triggers_agree(self.trigger, other.trigger)
+
+    @property
+    def _known_site(self) -> str:
+        return "" if _EARLIER_EXIT_SITE.fullmatch(self.site) else innermost(self.site)
 
     @property
     def symptom(self) -> tuple[str, ...]:
         """What went wrong, whichever checker has noticed it. The symptom of a crash is its site."""
         if self.rule or self.site:
             return self.rule, self.site
-        return "" if self.kind in FAILED_WRITES else self.workload, _SYNONYMS.get(self.kind, self.kind)
+        workload = "" if self.kind in FAILED_WRITES else self.workload
+        return workload, _SYNONYMS.get(self.kind, self.kind)
 
     @property
     def name_key(self) -> tuple[str, ...]:
@@ -119,6 +127,8 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
 
 class Harm(IntEnum):
+    """What a failure does to the system's users, the worst first."""
+
     WRONG_DATA = 0
     CANNOT_RESTART = 1
     CRASH = 2
@@ -133,18 +143,28 @@ def harm_of(failure: Failure) -> Harm:
     return Harm.WRONG_DATA
 
 
-def severity(failure: Failure, circumstance: str = "", *, is_exotic: bool = False) -> tuple[bool, Harm, int]:
-    """Returns a sort key that puts the worst failure first. One that needs an exotic fault comes last."""
-    return is_exotic, harm_of(failure), RARITY.get(circumstance, RARITY[NETWORK_OR_PROCESS])
+class Severity(NamedTuple):
+    """A sort key that puts the worst failure first."""
+
+    is_exotic: bool
+    """True if it needs a fault that is unlikely in production."""
+    harm: Harm
+    fault_rarity: int
+
+
+def severity(failure: Failure, circumstance: str = "", *, is_exotic: bool = False) -> Severity:
+    return Severity(is_exotic, harm_of(failure), RARITY.get(circumstance, RARITY[NETWORK_OR_PROCESS]))
 
 
 def _agree(one: str, other: str) -> bool:
     return one == other or not one or not other
 
 
-def _triggers_agree(both: set[str]) -> bool:
-    """For a network or process fault, earlier releases stored a circumstance, such as "failover"."""
-    return len(both) == 1 or "" in both or UNKNOWN in both or both & {*CLASSES} == {NETWORK_OR_PROCESS}
+def _triggers_agree(one: str, other: str) -> bool:
+    if _agree(one, other) or UNKNOWN in (one, other):
+        return True
+    # For a network or process fault, earlier releases stored a term that is no class, such as "failover".
+    return {one, other}.intersection(CLASSES) == {NETWORK_OR_PROCESS}
 
 
 class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -203,7 +223,7 @@ class FailureGroup:
         return self.primary.has_name_of(other.primary) or self.includes(other.primary) or other.includes(self.primary)
 
     def is_same(self, other: FailureGroup) -> bool:
-        """Like `matches`, for the runs of one night. What a search has listed is the same only as itself."""
+        """Like `matches`, for the runs of one night. A search has told its bugs apart, so their keys must be equal."""
         if self.primary.trigger or other.primary.trigger:
             return self.primary.group_key == other.primary.group_key
         return self.primary.pattern == other.primary.pattern and self.matches(other)
@@ -242,8 +262,8 @@ def crash_sites(anomalies: Sequence[StoredAnomaly]) -> dict[int, str]:
         details = anomaly.details
         if anomaly.kind == NODE_FAILED and details.get("site"):
             line = whole(details.get("line")) or 0
-            own = (each for each in exits if each.get("node") == details.get("node") and _is_within(line, each))
-            sites[position] = plain(next(own, details).get("site"), 400)
+            enclosing = (each for each in exits if each.get("node") == details.get("node") and _is_within(line, each))
+            sites[position] = plain(next(enclosing, details).get("site"), 400)
     return sites
 
 
@@ -309,8 +329,10 @@ def _connected(counterexamples: Sequence[Sequence[int]], circumstances: Sequence
     ending_with = {max(operations): index for index, operations in enumerate(counterexamples) if operations}
     neighbours = defaultdict(set)
     for index, operations in enumerate(counterexamples):
-        alike = [circumstances.index(circumstances[index])] if circumstances[index] else []
-        for other in (*alike, *(ending_with[operation] for operation in operations if operation in ending_with)):
+        linked = [ending_with[operation] for operation in operations if operation in ending_with]
+        if circumstances[index]:
+            linked.append(circumstances.index(circumstances[index]))
+        for other in linked:
             neighbours[index].add(other)
             neighbours[other].add(index)
     visited: set[int] = set()
@@ -335,10 +357,14 @@ def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
         by_key.setdefault(group.primary.group_key, []).append(group)
     merged = [*map(combine_groups, by_key.values())]
     for group in [group for group in reversed(merged) if not group.primary.rule]:
-        others = [other for other in merged if other is not group and other.is_same(group)]
-        if any(all(map(other.includes, group.symptoms)) and (other.cause or not group.cause) for other in others):
+        if any(_subsumes(other, group) for other in merged if other is not group):
             merged.remove(group)
     return merged
+
+
+def _subsumes(one: FailureGroup, other: FailureGroup) -> bool:
+    would_lose_cause = other.cause and not one.cause
+    return one.is_same(other) and all(map(one.includes, other.symptoms)) and not would_lose_cause
 
 
 def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
@@ -383,26 +409,27 @@ class _Anomaly(NamedTuple):
 def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anomaly]:
     """Yields every anomaly, starting with the clearest example of each cause."""
     system = plain(mapping(run.get("options")).get("system") or "raft", 80)
-    explained = {index: cause for cause in verdict.causes for index in cause.anomalies}
+    causes = {position: cause for cause in verdict.causes for position in cause.anomalies}
     sites = crash_sites(verdict.anomalies)
     positions = range(len(verdict.anomalies))
-    clearest = [index for cause in verdict.causes for index in cause.anomalies[:1] if index in positions]
-    for index in dict.fromkeys([*clearest, *positions]):
-        anomaly, cause = verdict.anomalies[index], explained.get(index)
-        rule, explanation = ("", "") if cause is None else (cause.rule, _explanation(cause, index))
-        signature = failure(system, anomaly, rule)
-        if cause is not None and rule == CRASH and index in sites:
+    clearest = [position for cause in verdict.causes for position in cause.anomalies[:1] if position in positions]
+    for position in dict.fromkeys([*clearest, *positions]):
+        anomaly, cause = verdict.anomalies[position], causes.get(position, _NO_CAUSE)
+        signature = failure(system, anomaly, cause.rule)
+        if cause.rule == CRASH and position in sites:
             cannot_restart = cause.circumstance == CANNOT_RESTART
-            signature = msgspec.structs.replace(signature, site=sites[index], cannot_restart=cannot_restart)
-        returned = "returned_ns" in anomaly.details and not signature.rule
-        events = cause.events if cause and explanation else ()
-        explanation = "" if cause and cause.is_missing else explanation
+            signature = msgspec.structs.replace(signature, site=sites[position], cannot_restart=cannot_restart)
+        text, brief = plain(anomaly.text, 1200), brief_text(anomaly) + amount_of(anomaly, verdict, cause)
+        explanation = _explanation(cause, position)
         observed = ObservedFailure(
-            signature, plain(anomaly.text, 1200), cause=explanation, returned=returned, events=events
+            signature,
+            text,
+            cause="" if cause.is_missing else explanation,
+            returned="returned_ns" in anomaly.details and not signature.rule,
+            events=cause.events if explanation else (),
+            brief="" if brief == text else brief,
         )
-        if (brief := brief_text(anomaly) + amount_of(anomaly, verdict, cause)) != observed.text:
-            observed = msgspec.structs.replace(observed, brief=brief)
-        yield _Anomaly(observed, anomaly.operations, "" if cause is None else cause.circumstance, index)
+        yield _Anomaly(observed, anomaly.operations, cause.circumstance, position)
 
 
 def brief_text(anomaly: StoredAnomaly) -> str:
@@ -417,9 +444,10 @@ def brief_text(anomaly: StoredAnomaly) -> str:
 def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | None) -> str:
     """Returns a suffix such as " (one of 40)". A verdict lists few anomalies, so the checker or cause counts them."""
     for result in verdict.checkers:
-        if result.checker == anomaly.checker and (count := result.counts.get(anomaly.kind, 0)) > 1:
-            states_it = result.checker.endswith(QUEUE_CHECKER) and anomaly.kind == "lost"
-            return "" if states_it else f" (one of {count:,})"
+        count = result.counts.get(anomaly.kind, 0)
+        if result.checker == anomaly.checker and count > 1:
+            text_has_count = result.checker.endswith(QUEUE_CHECKER) and anomaly.kind == "lost"
+            return "" if text_has_count else f" (one of {count:,})"
     burst = next((claim for claim in cause.claims if claim.count), None) if cause else None
     return f" (at least {burst.count:,} {plain(burst.fact, 40).replace('-', ' ')})" if burst else ""
 

@@ -10,6 +10,7 @@ from typing import Final
 from msgspec import Struct, field
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import READS
 from raftstorm.checkers.verdict import Verdict
@@ -77,10 +78,9 @@ class Mode:
     @property
     def missed(self) -> str:
         """The guaranteed levels that do not hold or, if there are none, those that are undecided."""
-        no, unknown = (
-            [row.name for row in self.levels if row.promised and row.holds == each] for each in ("no", "unknown")
-        )
-        return ", ".join(no or unknown or self.promised)
+        violated = [row.name for row in self.levels if row.promised and row.holds == "no"]
+        undecided = [row.name for row in self.levels if row.promised and row.holds == "unknown"]
+        return ", ".join(violated or undecided or self.promised)
 
     @property
     def sentence(self) -> str:
@@ -161,14 +161,20 @@ def stale_reads(verdict: StoredVerdict, model: RunModel) -> set[int]:
             stale |= {op.invoked for op in model.operations_at(anomaly.operations)[-1:] if op.f in READS}
     if verdict.anomalies:
         for key in model.set_keys:
-            on_key = model.on_key(key)
-            removed = {canonical(op.invoke.value) for op in on_key if op.f == "remove"}
-            done = [op for op in on_key if op.outcome is EventType.OK]
-            added = {canonical(op.invoke.value): op.returned for op in done if op.f == "add"}
-            for read in (op for op in done if op.f in READS and isinstance(op.value, list)):
-                if any(added[each] < read.invoked for each in added.keys() - removed - {*map(canonical, read.value)}):
-                    stale.add(read.invoked)
+            stale.update(_stale_set_reads(model.on_key(key)))
     return stale
+
+
+def _stale_set_reads(operations: Sequence[Operation]) -> Iterator[int]:
+    """Yields the reads of one set that lack an element which had been added before, and which nobody ever removed."""
+    removed = {canonical(op.invoke.value) for op in operations if op.f == "remove"}
+    done = [op for op in operations if op.outcome is EventType.OK]
+    added_at = {canonical(op.invoke.value): op.returned for op in done if op.f == "add"}
+    for read in done:
+        if read.f in READS and isinstance(read.value, list):
+            missing = added_at.keys() - removed - {*map(canonical, read.value)}
+            if any(added_at[element] < read.invoked for element in missing):
+                yield read.invoked
 
 
 def _mode(checker: str, row: _StoredMode) -> Mode:

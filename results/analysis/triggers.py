@@ -1,7 +1,11 @@
-"""What an anomaly came after, and the class of its trigger.
+"""The terms for what an anomaly came after.
 
-An anomaly's circumstances are the kinds of fault that may have caused it, such as "kill", and general terms, such as
-"failover". cause/expected.py records them. Four of the general terms are CLASSES, of which a trigger has exactly one.
+cause/expected.py gives each anomaly a list of such terms, which are called its circumstances here. The list has the
+kinds of fault that may have caused it, such as "kill", and general terms, such as "failover". A pattern of `--expected`
+may name any of them, as in "lost after a failover".
+
+The trigger of a bug is the set of faults that is enough to cause it. It belongs to one of the four `CLASSES`, by which
+a search tells apart bugs that have the same symptom.
 """
 
 from __future__ import annotations
@@ -27,10 +31,12 @@ DISK_FAULT: Final = "disk fault"
 NETWORK_OR_PROCESS: Final = "network or process fault"
 UNKNOWN: Final = "unknown trigger"
 CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, NETWORK_OR_PROCESS)
+"""Where several of these apply, the first is the class."""
 _GENERAL: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
 """Where several of these apply, the first says most."""
 _WITH_ARTICLE: Final = frozenset({*_GENERAL, NETWORK_OR_PROCESS, FAULT})
 RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3}
+"""Orders the classes from the most common in production to the rarest."""
 
 
 def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:
@@ -45,6 +51,7 @@ def narrowest(circumstances: Collection[str]) -> str:
 
 
 def _kinds(circumstances: Collection[str]) -> list[str]:
+    """Returns the terms that name a kind of fault."""
     return sorted({*circumstances} - _WITH_ARTICLE)
 
 

@@ -1,4 +1,7 @@
-"""Describes what a fault did to one node, as an event in the account of an anomaly."""
+"""Describes what a fault did to one node, in words that follow the node's name: "was paused until 6.0 s".
+
+Such a description is one event in the account of a cause, which is the list of events that led to its anomaly.
+"""
 
 from __future__ import annotations
 
@@ -46,11 +49,13 @@ _IMPAIRMENTS: Final = {
 
 
 def fault_event(fault: Fault, node: str, evidence: Evidence) -> Claim:
-    """Describes what a fault did to one of its victims, in words that follow the node's name."""
+    """Returns what a fault did to one of the nodes that it hit, with its time."""
     others = tuple(each for each in victims(fault) if each != node)
-    too = f", like {plain(join_and(others), 200)}" if others and not links_of(fault) else ""
-    text = f"{_effect(fault, node, evidence)}{_occasion(fault, node, evidence)}{too}"
-    if not fault.effective:
+    if fault.effective:
+        text = _effect(fault, node, evidence) + _trigger_event(fault, node, evidence)
+        if others and not links_of(fault):
+            text += f", like {plain(join_and(others), 200)}"
+    else:
         text = f"was the target of a {fault.noun} that was never confirmed"
     return replace(fault_claim(text, fault, evidence, node), others=others)
 
@@ -66,7 +71,8 @@ def _until(fault: Fault, node: str, evidence: Evidence) -> str:
 def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
     until = _until(fault, node, evidence)
     offset_s = number(fault.details.get("offset_s"))
-    if Effect.IMPAIRS_DISK in fault.effects and (shape := str(fault.details.get("shape"))) in _DISK_EFFECTS:
+    shape = str(fault.details.get("shape"))
+    if Effect.IMPAIRS_DISK in fault.effects and shape in _DISK_EFFECTS:
         return _DISK_EFFECTS[shape].format(until=until)
     if fault.details.get(CHILD):
         return f"had a child process ({plain(fault.evidence_on(node).get('name'), 40)}) killed"
@@ -95,7 +101,8 @@ def _effect_on_links(fault: Fault, node: str, until: str) -> str | None:
         return f"had its connections with {peers} {'silently dropped' if fault.details.get(SILENT) else 'reset'}"
     if Effect.CUTS_LINKS in fault.effects and links_of(fault):
         return f"{_describe_cut(fault, node)} {until}"
-    if "connection" in fault.details and (receivers := [to for sender, to in links_of(fault) if sender == node]):
+    receivers = [receiver for sender, receiver in links_of(fault) if sender == node]
+    if "connection" in fault.details and receivers:
         return f"had a connection to {plain(join_and(receivers), 400)} held {until}"
     how = [verb for key, verb in _IMPAIRMENTS.items() if key in fault.details]
     if Effect.IMPAIRS_LINKS in fault.effects and how:
@@ -112,13 +119,14 @@ def _describe_cut(fault: Fault, node: str) -> str:
     return f"was cut off from {peers}{'' if senders == receivers else ', partly in one direction,'}"
 
 
-def _occasion(fault: Fault, node: str, evidence: Evidence) -> str:
-    """Names the disk call or the log line at which a trigger injected a fault."""
+def _trigger_event(fault: Fault, node: str, evidence: Evidence) -> str:
+    """Names the disk call or the log line at which a trigger injected a fault, if one did."""
     report = fault.evidence_on(node)
-    for trigger in evidence.faults if TRIGGERED_BY in fault.details else ():
-        fired = mapping(trigger.begun and trigger.begun.evidence)
-        if (fired.get("fault"), fired.get("node")) == (fault.id, node):
-            report = {**fired, **report}
+    if TRIGGERED_BY in fault.details:
+        for trigger in evidence.faults:
+            fired = mapping(trigger.begun and trigger.begun.evidence)
+            if fired.get("fault") == fault.id and fired.get("node") == node:
+                report = {**fired, **report}
     if report.get("call"):
         return f" at a {plain(report['call'], 20)} call on {display_path(report.get('path'))}"
     return f' on logging "{plain(log_message(str(report["line"])), 80)}"' if report.get("line") else ""

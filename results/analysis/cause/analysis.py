@@ -1,12 +1,23 @@
-"""Applies the root-cause rules to a run's anomalies and groups the anomalies by cause."""
+"""Finds the causes of a run's anomalies, and groups the anomalies by cause.
+
+Each anomaly gets the first of these explanations that applies:
+
+1. A violated invariant: one that the simulator reported, that one of `RULES` infers, or that a node's checker found.
+2. A circumstance, such as a failover (circumstances.py), or a misreported write (hypotheses.py).
+3. The events that are related to it (ties.py), or else the statement that its cause is not known.
+
+Outages and stalled work are explained separately. An anomaly is identified by its position in verdict.json, and a
+cause is worded for its clearest anomaly.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
 from enum import IntEnum
+from itertools import product
 from typing import Final, NamedTuple
 
-import msgspec
+from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
@@ -23,7 +34,7 @@ from raftstorm.results.analysis.cause.circumstances import (
     disagreement,
     find_circumstance,
 )
-from raftstorm.results.analysis.cause.damaged_files import caveats_of, damage_of
+from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
     PROPERTIES,
@@ -37,9 +48,9 @@ from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time, is_delete, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import (
+    APPLIED_TWICE,
     NEVER_APPLIED,
     REFUSED_BUT_APPLIED,
-    VERBS,
     Explanation,
     explain_keys,
     hypothesis_claims,
@@ -90,11 +101,13 @@ OUTAGE_CAUSES: Final = {NO_RECOVERY: outage_cause, STUCK_NODE: outage_cause, STA
 
 SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
-Found = dict[str, list[tuple[int, Cause]]]
-"""Maps each invariant id to the positions and causes of the anomalies that it explains."""
+LISTED_LAST: Final = {TWO_LEADERS: 1, LAGGING_NODE: 2}
+"""These circumstances follow the others, which say more because they name a fault."""
 
-Explained = Sequence[tuple[int, Circumstance]]
-"""Positions of anomalies, each with its circumstance."""
+Causes = dict[int, Cause]
+"""The cause of each anomaly, by position."""
+Circumstances = dict[int, Circumstance]
+"""The circumstance of each anomaly, by position."""
 
 
 class _Rank(IntEnum):
@@ -103,80 +116,134 @@ class _Rank(IntEnum):
     SAFETY, CRASH, STALL, INFERRED, FINAL_CHECK = range(5)
 
 
-def causes(records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
-    """Returns the root causes of a verdict's anomalies: simulator findings first, then other violated invariants by
-    frequency, then failed final checks, circumstances and unknown causes. `stale` has the stale reads.
-    """
-    found, search = Found(), _Search(evidence)
-    outages = [position for position, each in enumerate(records) if each.kind in OUTAGE_CAUSES]
-    remaining: Sequence[int] = [position for position in range(len(records)) if position not in outages]
-    for explain in (from_simulator, search.why, from_node_checkers):
-        explained = {position: each for position in remaining if (each := explain(records[position]))}
-        for position, each in explained.items():
-            found.setdefault(each.rule, []).append((position, each))
-        remaining = _attribute_remaining([each for each in remaining if each not in explained], records, found)
-    ranks = _ranks(records, evidence)
-    ordered = sorted(found, key=lambda rule: (ranks.get(rule, _Rank.INFERRED), -len(found[rule])))
-    violations = [each for rule in ordered for each in _violations(found[rule], records, evidence)]
-    unrecovered = [OUTAGE_CAUSES[records[each].kind](each, records[each], evidence) for each in outages]
-    return [*violations, *_by_circumstance(remaining, records, evidence, stale), *unrecovered]
+def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
+    """Returns the causes of a verdict's anomalies, the most important first.
+
+    `stale` has the event indexes of the run's stale reads."""
+    outages = [position for position, each in enumerate(anomalies) if each.kind in OUTAGE_CAUSES]
+    remaining = [position for position in range(len(anomalies)) if position not in outages]
+    by_invariant: dict[str, Causes] = {}
+    for explain in (from_simulator, _RuleSearch(evidence).explain, from_node_checkers):
+        unexplained = []
+        for position in remaining:
+            if found := explain(anomalies[position]):
+                by_invariant.setdefault(found.rule, {})[position] = found
+            else:
+                unexplained.append(position)
+        remaining = _attribute_to_violations(unexplained, anomalies, by_invariant)
+    ranks = _ranks(anomalies, evidence)
+    ordered = sorted(by_invariant, key=lambda rule: (ranks.get(rule, _Rank.INFERRED), -len(by_invariant[rule])))
+    violations = [each for rule in ordered for each in _violations(rule, by_invariant[rule], anomalies, evidence)]
+    unrecovered = [OUTAGE_CAUSES[anomalies[each].kind](each, anomalies[each], evidence) for each in outages]
+    return [*violations, *_other_causes(remaining, anomalies, evidence, stale), *unrecovered]
 
 
-def _ranks(records: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, _Rank]:
+class _RuleSearch:
+    """Infers a violated invariant from an anomaly's operations and from the nodes' traces."""
+
+    def __init__(self, evidence: Evidence) -> None:
+        self._evidence = evidence
+        self._node_violations = (Losses(evidence), Elections(evidence))
+        """Node-level violations, to which all later client-visible anomalies are attributed."""
+        # An application's duplicates are left to `follow_request`, which names their faults.
+        may_repeat = mapping(evidence.run.get("system")).get("at_least_once") or is_application(evidence)
+        about_repeats = (executed_twice, conflicting_retry_responses)
+        self._rules = [rule for rule in RULES if not (may_repeat and rule in about_repeats)]
+
+    def explain(self, anomaly: StoredAnomaly) -> Cause | None:
+        operations = self._evidence.operations_at(anomaly.operations)
+        for detector in self._node_violations:
+            if found := detector.explain(operations):
+                return found
+        for rule, operation in product(self._rules, reversed(operations)):
+            if found := rule(operation, self._evidence.about([operation])):
+                return found
+        return aborted_but_applied(anomaly.kind, operations)
+
+
+def _attribute_to_violations(
+    positions: list[int], anomalies: Sequence[StoredAnomaly], by_invariant: Mapping[str, Causes]
+) -> list[int]:
+    """Adds anomalies to a violation that corrupts state, or that explains others of their kind. Returns the rest."""
+    for rule in sorted(by_invariant, key=lambda rule: -len(by_invariant[rule])):
+        explained = by_invariant[rule]
+        first_cause = next(iter(explained.values()))
+        kinds = {anomalies[position].kind for position in explained}
+        for position in positions:
+            if rule in SPREADING or anomalies[position].kind in kinds:
+                explained[position] = first_cause
+        positions = [position for position in positions if position not in explained]
+    return positions
+
+
+def _ranks(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, _Rank]:
     """Ranks the invariants that the simulator found violated."""
     ranks: dict[str, _Rank] = {}
-    for record in records:
-        if (observed := from_simulator(record)) is not None:
-            rank = _Rank.STALL if record.kind == "liveness" else _Rank.SAFETY
-            rank = _Rank.FINAL_CHECK if is_final_check(record, evidence) else rank
+    for anomaly in anomalies:
+        if observed := from_simulator(anomaly):
+            if is_final_check(anomaly, evidence):
+                rank = _Rank.FINAL_CHECK
+            else:
+                rank = _Rank.STALL if anomaly.kind == "liveness" else _Rank.SAFETY
             ranks[observed.rule] = min(rank, ranks.get(observed.rule, rank))
-    return ranks | {CRASH: _Rank.CRASH} if ranks else {}
+    if ranks:
+        ranks[CRASH] = _Rank.CRASH
+    return ranks
 
 
-def _violations(
-    found: Sequence[tuple[int, Cause]], records: Sequence[StoredAnomaly], evidence: Evidence
-) -> list[Cause]:
+def _violations(rule: str, explained: Causes, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
     """Returns the cause for the anomalies of one invariant, or one for each distinct crash."""
-    sites = crash_sites(records)
-    by_site: dict[str, list[tuple[int, Cause]]] = {}
-    for position, each in found:
-        by_site.setdefault(sites.get(position, ""), []).append((position, each))
-    merged = [_merge(same, records) for same in by_site.values()]
-    if found[0][1].rule == CRASH:
-        return [crash_cause(each, [records[position] for position in each.anomalies], evidence) for each in merged]
-    return merged if evidence.traces else [_with_suspects(each, records, evidence) for each in merged]
+    sites = crash_sites(anomalies)
+    by_site: dict[str, Causes] = {}
+    for position, found in explained.items():
+        by_site.setdefault(sites.get(position, ""), {})[position] = found
+    merged = [_merge(same_site, anomalies) for same_site in by_site.values()]
+    if rule == CRASH:
+        return [crash_cause(each, [anomalies[position] for position in each.anomalies], evidence) for each in merged]
+    return merged if evidence.traces else [_with_suspects(each, anomalies, evidence) for each in merged]
 
 
-def _by_circumstance(
-    positions: Sequence[int], records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+def _other_causes(
+    positions: Sequence[int], anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> list[Cause]:
-    """Groups the anomalies that violate no known invariant by their circumstance. Those without one come last."""
-    involved = {position: evidence.operations_at(records[position].operations) for position in positions}
-    found: dict[int, Circumstance | None] = dict.fromkeys(positions)
+    """Explains the anomalies that violate no known invariant: one cause for each circumstance, and one for the rest."""
+    explained = _find_circumstances(positions, anomalies, evidence)
+    groups = _group_by_circumstance(explained)
+    found = [_describe(name, group, anomalies, evidence, stale) for name, group in groups.items()]
+    if rest := {each: _by_events(anomalies[each], evidence) for each in positions if each not in explained}:
+        found.append(_with_suspects(_merge(rest, anomalies), anomalies, evidence))
+    return found
+
+
+def _find_circumstances(
+    positions: Sequence[int], anomalies: Sequence[StoredAnomaly], evidence: Evidence
+) -> Circumstances:
+    """Returns the circumstances of the anomalies that have one. A hypothesis may take the place of a weak one."""
+    explain = follow_request if is_application(evidence) else find_circumstance
+    found: dict[int, Circumstance | None] = {}
     doubtful = []
-    for position, operations in involved.items():
-        kind, own = records[position].kind, evidence.about(operations)
-        explain = follow_request if is_application(evidence) else find_circumstance
-        circumstance = found[position] = explain(kind, operations, own) if evidence.nodes else None
+    for position in positions:
+        kind, operations = anomalies[position].kind, evidence.operations_at(anomalies[position].operations)
+        model = evidence.about(operations)
+        found[position] = explain(kind, operations, model) if evidence.nodes else None
         # Unless a read missed a write, a partition that merely coincides says less than a hypothesis does.
-        if circumstance is None or (kind not in DUPLICATES and find_miss(kind, operations, own) is None):
+        if found[position] is None or (kind not in DUPLICATES and find_miss(kind, operations, model) is None):
             doubtful.append(position)
-    hypotheses = explain_keys((records[position] for position in doubtful), evidence)
+    hypotheses = explain_keys((anomalies[position] for position in doubtful), evidence)
     for position in doubtful:
-        kind, operations = records[position].kind, involved[position]
+        kind, operations = anomalies[position].kind, evidence.operations_at(anomalies[position].operations)
+        model = evidence.about(operations)
         hypothesis = hypotheses.get(operations[-1].key) if operations else None
-        own = evidence.about(operations)
-        if hypothesis is not None and _is_telling(hypothesis, kind, operations, own):
+        if hypothesis is not None and _is_informative(hypothesis, kind, operations, model):
             write, claims = hypothesis.best.write, [*hypothesis_claims(hypothesis)]
-            found[position] = Circumstance(hypothesis.best.kind, write, claims, servers_of(write, own))
-    explained = [(position, each) for position, each in found.items() if each is not None]
-    unexplained = [(position, _by_events(records[position], evidence)) for position in found if not found[position]]
-    rest = [_with_suspects(_merge(unexplained, records), records, evidence)] if unexplained else []
-    return [*summarize(explained, records, evidence, stale), *rest]
+            found[position] = Circumstance(hypothesis.best.kind, write, claims, servers_of(write, model))
+    return {position: each for position, each in found.items() if each is not None}
 
 
-def _is_telling(hypothesis: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
-    """A hypothesis may only restate a loss, or fit by chance because the server had replaced its data earlier."""
+def _is_informative(hypothesis: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
+    """Returns False if a hypothesis only restates a loss, or if a server had replaced its data before the write.
+
+    After such a replacement, a hypothesis may well fit by chance."""
     best = hypothesis.best
     if best.kind == REFUSED_BUT_APPLIED:
         return True
@@ -189,27 +256,31 @@ def _is_telling(hypothesis: Explanation, kind: str, operations: Sequence[Operati
 def _suspects_of(anomaly: StoredAnomaly, evidence: Evidence) -> tuple[Suspects, Evidence]:
     """Returns the nodes that served an anomaly or that it names, and the model of their replication group."""
     if operations := evidence.operations_at(anomaly.operations):
-        own = evidence.about(operations)
-        return find_suspects(anomaly.kind, operations, own), own
+        model = evidence.about(operations)
+        return find_suspects(anomaly.kind, operations, model), model
     named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
     if named not in evidence.nodes or anomaly.kind == "assertion-failed":  # it has no time, so any fault may be later
         return Suspects({}), evidence
     return Suspects({str(named): (0, crash_time(anomaly, evidence) or evidence.end_ns)}), evidence
 
 
-def _with_suspects(found: Cause, records: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
-    return _with_context(found, *_suspects_of(records[found.anomalies[0]], evidence))
+def _with_suspects(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
+    """Adds the context of a cause's clearest anomaly."""
+    return _with_context(found, *_suspects_of(anomalies[found.anomalies[0]], evidence))
 
 
 def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
-    """Adds the account of the suspects, and the caveats on which the cause depends."""
-    cited = cited_faults(found.claims, evidence) if found.circumstance == LOST_IN_POWER_LOSS else []
-    caveats = caveats_of([each for fault in cited for node in suspects.periods for each in damage_of(fault, node)])
+    """Adds what happened to the suspected nodes, and the caveats on which the cause depends."""
+    damages: list[Damage] = []
+    if found.circumstance == LOST_IN_POWER_LOSS:
+        for fault, node in product(cited_faults(found.claims, evidence), suspects.periods):
+            damages += damage_of(fault, node)
+    caveats = caveats_of(damages)
     key = suspects.events[-1].key if suspects.events else None
     if key is not None and "" not in evidence.groups and not evidence.timelines:
         text = f"The replication group of {plain(key, 200)} is unknown, and so is its leader"
         caveats.append(Claim(text=text, fact=CAVEAT))
-    return with_account(msgspec.structs.replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
+    return with_account(replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
 
 
 def _odd_member(held: Mapping[str, object]) -> str | None:
@@ -218,149 +289,103 @@ def _odd_member(held: Mapping[str, object]) -> str | None:
     return odd[0] if len(odd) == 1 else None
 
 
-def _attribute_remaining(remaining: Sequence[int], records: Sequence[StoredAnomaly], found: Found) -> Sequence[int]:
-    """Attributes anomalies to a cause that corrupts state or explains others of their kind, and returns the rest."""
-    for rule in sorted(found, key=lambda rule: -len(found[rule])):
-        kinds = {records[position].kind for position, _ in found[rule]}
-        same = {position for position in remaining if rule in SPREADING or records[position].kind in kinds}
-        found[rule] += [(position, found[rule][0][1]) for position in sorted(same)]
-        remaining = [position for position in remaining if position not in same]
-    return remaining
-
-
-class _Search:
-    def __init__(self, evidence: Evidence) -> None:
-        self._evidence = evidence
-        self._node_violations = (Losses(evidence), Elections(evidence))
-        """Node-level violations, to which all later client-visible anomalies are attributed."""
-        # An application's duplicates are left to `follow_request`, which names their faults.
-        may_repeat = mapping(evidence.run.get("system")).get("at_least_once") or is_application(evidence)
-        about_repeats = (executed_twice, conflicting_retry_responses)
-        self._rules = [rule for rule in RULES if not (may_repeat and rule in about_repeats)]
-
-    def why(self, anomaly: StoredAnomaly) -> Cause | None:
-        involved = self._evidence.operations_at(anomaly.operations)
-        for detector in self._node_violations:
-            if (cause := detector.explain(involved)) is not None:
-                return cause
-        candidates = (rule(op, self._evidence.about([op])) for rule in self._rules for op in reversed(involved))
-        return next(filter(None, candidates), None) or aborted_but_applied(anomaly.kind, involved)
-
-
-class _Obscurity(NamedTuple):
-    """Orders the anomalies of one cause, the clearest first."""
+class _ExampleRank(NamedTuple):
+    """A sort key for the anomalies of one cause. The lowest is the clearest example."""
 
     is_unexplained: bool
-    uncited: int
+    missing_operations: int
     """The number of operations that the cause mentions, and the anomaly lacks."""
     lacks_values: bool
     size: int
 
 
-def _obscurity(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _Obscurity:
+def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRank:
     cited = {claim.operation for claim in claims if claim.fact not in ("returned", "missed")} - {None}
-    return _Obscurity(
+    return _ExampleRank(
         is_unexplained=any(claim.fact == NOT_KNOWN for claim in claims),
-        uncited=len(cited - {*anomaly.operations}) if cited else 1,
+        missing_operations=len(cited - {*anomaly.operations}) if cited else 1,
         lacks_values=is_about_indexes(anomaly) or not anomaly.operations,
         size=len(anomaly.operations),
     )
 
 
-def _merge(found: Sequence[tuple[int, Cause]], anomalies: Sequence[StoredAnomaly]) -> Cause:
-    """Merges the causes of several anomalies, keeping the clearest sentence."""
-    causes_at = dict(found)
-    ordered = sorted(causes_at, key=lambda at: (_obscurity(causes_at[at].claims, anomalies[at]), at))
-    return msgspec.structs.replace(causes_at[ordered[0]], anomalies=tuple(ordered))
+def _merge(found: Causes, anomalies: Sequence[StoredAnomaly]) -> Cause:
+    """Merges the causes of several anomalies, keeping the text of the clearest."""
+    ordered = sorted(sorted(found), key=lambda position: _example_rank(found[position].claims, anomalies[position]))
+    return replace(found[ordered[0]], anomalies=tuple(ordered))
 
 
 def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
-    """Explains an anomaly by a reduced schedule or by the events that are tied to it, or says that nothing does."""
-    if isinstance(schedule := evidence.run.get("shrunk"), str) and schedule:
+    """Explains an anomaly by a reduced schedule or by related events, or says that its cause is not known."""
+    schedule = evidence.run.get("shrunk")
+    if schedule and isinstance(schedule, str):
         return cause(UNKNOWN, [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)])
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
-    suspects, own = _suspects_of(anomaly, evidence)
-    miss = find_miss(anomaly.kind, own.operations_at(anomaly.operations), own)
+    suspects, model = _suspects_of(anomaly, evidence)
+    miss = find_miss(anomaly.kind, model.operations_at(anomaly.operations), model)
     deleted = []
     if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
         deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
-    claims = explanation(suspects, own, MAX_SENTENCES - len(deleted))
-    if not claims:
-        end_ns = suspects.end_ns or evidence.end_ns
-        is_calm = all(fault.requested_ns > end_ns for fault in evidence.disruptions)
-        reason = "no fault had been injected" if is_calm else "shrink the run to see which faults it needs"
-        claims = [Claim(text=f"not known: {reason}", fact=NOT_KNOWN, until=end_ns if is_calm else None)]
-    claims[0] = msgspec.structs.replace(claims[0], text=claims[0].text.removeprefix(". "))
-    return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, own) if miss else [])])
+    claims = explanation(suspects, model, MAX_SENTENCES - len(deleted)) or [_not_known(suspects, evidence)]
+    return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, model) if miss else [])])
 
 
-class _Order(NamedTuple):
-    """Orders the circumstances. Two leaders come late, because the other circumstances name the fault behind them."""
-
-    is_no_loss: bool
-    is_lag: bool
-    is_two_leaders: bool
-    minus_count: int
+def _not_known(suspects: Suspects, evidence: Evidence) -> Claim:
+    end_ns = suspects.end_ns or evidence.end_ns
+    if all(fault.requested_ns > end_ns for fault in evidence.disruptions):
+        return Claim(text="not known: no fault had been injected", fact=NOT_KNOWN, until=end_ns)
+    return Claim(text="not known: shrink the run to see which faults it needs", fact=NOT_KNOWN)
 
 
-def summarize(
-    explained: Explained, records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
-) -> list[Cause]:
-    """Returns one cause for each circumstance: losses first, mere lag last, and otherwise by frequency.
-
-    `stale` has the event indexes of the stale reads."""
-    failovers = [{*found.nodes} for _, found in explained if found.id == DEPOSED_LEADER]
-    groups: dict[str, list[tuple[int, Circumstance]]] = {}
-    for position, found in explained:
+def _group_by_circumstance(explained: Circumstances) -> dict[str, Circumstances]:
+    """Groups anomalies by the id of their circumstance. Losses come first, and then the other groups, largest first."""
+    failovers = [{*found.nodes} for found in explained.values() if found.id == DEPOSED_LEADER]
+    groups: dict[str, Circumstances] = {}
+    for position, found in explained.items():
         # A deposed leader that goes on serving is also one of two leaders.
         name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
-        groups.setdefault(name, []).append((position, found))
-
-    def order(name: str) -> _Order:
-        is_loss = any(found.is_loss for _, found in groups[name])
-        return _Order(not is_loss, name == LAGGING_NODE, name == TWO_LEADERS, -len(groups[name]))
-
-    return [_describe(name, groups[name], records, evidence, stale) for name in sorted(groups, key=order)]
+        groups.setdefault(name, {})[position] = found
+    losses = {name for name, group in groups.items() if any(found.is_loss for found in group.values())}
+    names = sorted(groups, key=lambda name: (name not in losses, LISTED_LAST.get(name, 0), -len(groups[name])))
+    return {name: groups[name] for name in names}
 
 
 def _describe(
-    name: str, group: Explained, records: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+    name: str, group: Circumstances, anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> Cause:
-    """Describes the clearest of the anomalies at the given positions, followed by what the others share with it."""
-    by_position = dict(group)
-    ordered = sorted(
-        by_position, key=lambda at: (by_position[at].doubt, _obscurity(by_position[at].claims[:1], records[at]))
-    )
-    clearest, record = by_position[ordered[0]], records[ordered[0]]
+    """Describes the clearest anomaly of a circumstance, and says how many operations went wrong in the same way."""
+    ordered = sorted(group, key=lambda each: (group[each].rank, _example_rank(group[each].claims[:1], anomalies[each])))
+    clearest, anomaly = group[ordered[0]], anomalies[ordered[0]]
     example = clearest.subject
-    # Checkers report only a few counterexamples, so the counts come from the whole history.
-    if clearest.is_loss:
-        shared = _shared(example, lost_additions(example, evidence), "lost-writes", "lost writes", "were acknowledged")
-    else:
-        own = [read for read in evidence.operations_at(stale) if read.node == example.node]
-        shared = _shared(example, own, "stale-reads", "stale reads", "were served")
-    found = cause(UNKNOWN, [*clearest.claims, *shared], ordered)
-    operations = evidence.operations_at(record.operations)
+    found = cause(UNKNOWN, [*clearest.claims, *_count_similar(clearest, evidence, stale)], ordered)
+    operations = evidence.operations_at(anomaly.operations)
     model = evidence.about(operations)
-    write = None if example.f in OBSERVING else example
-    suspects = find_suspects(record.kind, operations, model, write)
-    if name not in VERBS or name == REFUSED_BUT_APPLIED or example.outcome is EventType.INFO:
+    suspects = find_suspects(anomaly.kind, operations, model, write=None if example.f in OBSERVING else example)
+    if name not in (APPLIED_TWICE, NEVER_APPLIED) or example.outcome is EventType.INFO:
         # The operation went wrong while it was served. A server notices a fault, or its end, a little later.
         faults = cited_faults(found.claims, model)
         begin = min([example.invoke.time, *(fault.from_ns for fault in faults)]) - BEFORE_NS
         end = max([example.done_ns, *(fault.to_ns(model.end_ns) + NEAR_NS for fault in faults)])
         suspects = suspects._replace(periods=dict.fromkeys(clearest.nodes, (begin, min(end, suspects.end_ns))))
-    return _with_context(msgspec.structs.replace(found, circumstance=name), suspects, model)
+    return _with_context(replace(found, circumstance=name), suspects, model)
 
 
-def _shared(example: Operation, operations: Sequence[Operation], fact: str, noun: str, verb: str) -> list[Claim]:
-    """Counts the operations that share the example's fate."""
-    if example not in operations or len(operations) < 2:
+def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[int]) -> list[Claim]:
+    """Counts the lost writes or the stale reads in the whole history, since checkers report only a few of them."""
+    example = circumstance.subject
+    if circumstance.is_loss:
+        fact, what = "lost-writes", "lost writes were acknowledged"
+        similar = lost_additions(example, evidence)
+    else:
+        fact, what = "stale-reads", "stale reads were served"
+        similar = [read for read in evidence.operations_at(stale) if read.node == example.node]
+    if example not in similar or len(similar) < 2:
         return []
-    begin, end = min(op.done_ns for op in operations), max(op.done_ns for op in operations)
-    node = example.node if all(op.node == example.node for op in operations) else None
+    begin, end = min(op.done_ns for op in similar), max(op.done_ns for op in similar)
+    node = example.node if all(op.node == example.node for op in similar) else None
+    where = f" on {node}" if node else ""
     first, last = format_time(begin), format_time(end)
     when = f"at {first}" if first == last else f"between {first} and {last}"
-    text = f". {len(operations):,} {noun} {verb}{f' on {node}' if node else ''} {when}"
-    return [Claim(text=text, fact=fact, count=len(operations), node=node, time=begin, until=end)]
+    text = f". {len(similar):,} {what}{where} {when}"
+    return [Claim(text=text, fact=fact, count=len(similar), node=node, time=begin, until=end)]

@@ -1,5 +1,9 @@
 """Explains anomalies by their circumstances, using only what every run records: the history, faults and status polls.
 
+A circumstance is the situation in which an anomaly happened, such as a failover. Most anomalies contain a `Miss`: a
+read that did not see an earlier write. Each rule takes that miss, and returns a circumstance or None. The `_lost_*`
+rules look at the node that took the write, and the `_*_reader` rules at the node that served the read.
+
 These sentences name no violated invariant, since nothing shows what the servers did internally. Each states facts about
 the nodes that served the anomaly's operations; a fault that hit other nodes at that time explains nothing. A client may
 be forwarded or redirected, so a node is said to acknowledge a write only if it was the leader. Polls are samples, so a
@@ -54,7 +58,7 @@ from raftstorm.results.analysis.cause.formatting import (
     operation_claim,
     trace_claim,
 )
-from raftstorm.results.analysis.cause.hypotheses import APPLIED_TWICE, describe_response
+from raftstorm.results.analysis.cause.hypotheses import APPLIED_TWICE, response_claim
 from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, election_of, last_line, recent_election
 from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, final_reads, find_miss, shows
 from raftstorm.results.model.fault_intervals import Fault
@@ -76,6 +80,15 @@ DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice", "s
 """The kinds of anomaly in which one request had several effects."""
 
 
+class _Rank(NamedTuple):
+    """A sort key for the anomalies of one circumstance. The lowest is the most convincing."""
+
+    is_no_loss: bool
+    explanations: int
+    is_indirect: bool
+    """False if the suspected node itself acknowledged the operation."""
+
+
 class Circumstance(NamedTuple):
     id: str
     subject: Operation
@@ -88,10 +101,9 @@ class Circumstance(NamedTuple):
     """How many events may each explain it. The anomaly with the fewest is the clearest."""
 
     @property
-    def doubt(self) -> tuple[bool, int, bool]:
-        """A sort key: proven losses first, then few explanations, then operations that the suspect acknowledged."""
-        is_indirect = self.subject.outcome is not EventType.OK or self.subject.node not in self.nodes[:1]
-        return not self.is_loss, self.explanations, is_indirect
+    def rank(self) -> _Rank:
+        is_direct = self.subject.outcome is EventType.OK and self.subject.node in self.nodes[:1]
+        return _Rank(is_no_loss=not self.is_loss, explanations=self.explanations, is_indirect=not is_direct)
 
 
 def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -106,36 +118,43 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
         return _served_in_split(operations, evidence)
     if miss.write.node is None or miss.reader.node is None:
         return None
-    # A cut-off or paused node misses writes whether or not they survive, so its read proves no loss.
+    for rule in (*_rules_for(miss), _missed_during_two_leaders):
+        if found := rule(miss, evidence):
+            return found._replace(claims=[*found.claims, *disagreement(miss, evidence)])
+    return None
+
+
+def _rules_for(miss: Miss) -> Sequence[Callable[[Miss, Evidence], Circumstance | None]]:
     losses = (_lost_in_failover, _lost_while_isolated, _lost_in_crash)
-    rules: Sequence[Callable[[Miss, Evidence], Circumstance | None]]
     if miss.is_lost:
-        rules = losses
-    elif miss.by_index:
-        rules = (_isolated_reader, _paused_reader, _restarted_reader, _lagging_reader)
-    else:
-        rules = (_isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader)
-    found = next(filter(None, (rule(miss, evidence) for rule in rules)), None)
-    # Two leaders at the time of a write explain nothing if it was still seen once there was only one.
-    last_right, _ = disappearance(miss, evidence)
-    was_split = _during_two_leaders([last_right], evidence)
-    found = found or _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
-    return found and found._replace(claims=[*found.claims, *disagreement(miss, evidence)])
+        return losses
+    if miss.by_index:
+        return _isolated_reader, _paused_reader, _restarted_reader, _lagging_reader
+    # A cut-off or paused node misses writes whether or not they survive, so its read proves no loss.
+    return _isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader
+
+
+def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Two leaders at the time of the write count only if there were still two when it was last seen."""
+    last_seen, _ = disappearance(miss, evidence)
+    was_split = _during_two_leaders([last_seen], evidence)
+    return _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
 
 
 def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write under a leader that was cut off, paused or already replaced, which its successor never showed."""
     write, (sent, written) = miss.write, miss.write.span_ns
     old = serving_leader(write.node or "", sent, evidence)
-    new = None if old is None else successor(old, sent, miss.reader.done_ns + POLL_NS, evidence)
-    if old is None or new is None or any(read.node != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
+    if old is None:
+        return None
+    new = successor(old, sent, miss.reader.done_ns + POLL_NS, evidence)
+    if new is None or any(read.node != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
         return None
     seen_by_new = any(read.node == new.node for read in miss.seen_after(new.begin))
     if not miss.is_lost and (seen_by_new or miss.reader.node != new.node):
         return None
-    if (state := _state_of_leader(old, new, miss, evidence)) is None:
-        return None
-    if _outlasted_outage(state, new, miss, evidence):
+    state = _state_of_leader(old, new, miss, evidence)
+    if state is None or _outlasted_outage(state, new, miss, evidence):
         return None
     claims = [*_written(write, old), *state]
     if new.begin > written:
@@ -175,7 +194,8 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 
 def _state_of_leader(old: Leadership, new: Leadership, miss: Miss, evidence: Evidence) -> list[Claim] | None:
-    """Describes what kept a leader from replicating a write, or returns None if nothing did or it crashed."""
+    """Says that a leader was cut off, paused or replaced when it took a write. It may be replaced just afterwards,
+    which needs no claim. Returns None if it crashed, or went on leading."""
     sent, written = miss.write.span_ns
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
     soon = min(written + NEAR_NS, max(written, new.begin), miss.reader.done_ns)
@@ -193,10 +213,11 @@ def _before(onset: Moment, time: int) -> str:
 
 
 def isolation_claim(node: str, cut: Isolation, time: int) -> Claim:
-    text = f", while it was cut off from {cut.majority} (since {format_time(cut.onset.latest)})"
-    if time < cut.onset.latest:
-        text = f", {_before(cut.onset, time)} it was cut off from {cut.majority}"
     earliest, latest = cut.onset
+    if time < latest:
+        text = f", {_before(cut.onset, time)} it was cut off from {cut.majority}"
+    else:
+        text = f", while it was cut off from {cut.majority} (since {format_time(latest)})"
     until = max(time, earliest)
     return Claim(text=text, fact="cut-off", node=node, time=earliest, by=latest, until=until, fault=cut.fault or None)
 
@@ -223,18 +244,18 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
         return None
     leader = serving_leader(write.node or "", sent, evidence)
-    last, first = disappearance(miss, evidence)
-    begin, end = last.invoke.time, first.done_ns
+    last_seen, first_missed = disappearance(miss, evidence)
+    begin, end = last_seen.invoke.time, first_missed.done_ns
     holders = _holders(miss, write.node if leader is None else leader.node, end, evidence)
     later = [fault for fault in evidence.during(begin, end, crashes(evidence)) if fault.surely_ns(end)[0] >= sent]
-    if not (hits := [fault for fault in later if holders & {*fault.names("targets")}]):
+    crash = next((fault for fault in later if holders.intersection(fault.names("targets"))), None)
+    if crash is None:
         return None
-    crash = hits[0]
     others = [fault for fault in evidence.during(sent, end) if fault is not crash]
     others = [fault for fault in others if fault.to_ns(end) >= begin or fault.from_ns <= written]
     if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
         return None  # any of several kinds of fault may have lost it
-    if _may_have_diverged(crash, miss, first, evidence):
+    if _may_have_diverged(crash, miss, first_missed, evidence):
         return None
     claims = [*_written(write, leader), _crash_claim(crash, written, evidence), _gone(miss)]
     if others:
@@ -315,24 +336,25 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     if election and election.moment_ns > miss.write.invoke.time and miss.reader.invoke.read not in LOCAL_READS:
         return None  # the node may have forwarded the read to a new leader
     caught_up = [read for read in miss.seen_after(end) if read.node == node and read.invoke.time <= end + NEAR_NS]
-    own, written = miss.reader.log_index, miss.write.log_index
+    read_index, write_index = miss.reader.log_index, miss.write.log_index
+    has_same_leader = leader is not None and leader.begin <= miss.write.invoke.time
     if caught_up and (leader is not None or node != miss.write.node):
         lag = operation_claim(f". {node} showed it {format_duration(caught_up[0].done_ns - end)} later", caught_up[0])
-    elif leader is not None and leader.begin <= miss.write.invoke.time and own is not None and own < (written or 0):
+    elif has_same_leader and read_index is not None and read_index < (write_index or 0):
         if begin > miss.written + NEAR_NS:
             return None  # it may be following another log
-        lag = operation_claim(f" (index {written:,}; {node} was at {own:,})", miss.reader)
+        lag = operation_claim(f" (index {write_index:,}; {node} was at {read_index:,})", miss.reader)
     else:
         return None
-    calm = no_fault(miss.write.invoke.time - NEAR_NS, end, evidence)
-    return Circumstance(LAGGING_NODE, miss.reader, [_served(miss.reader), _missed(miss), lag, *calm], [node])
+    claims = [_served(miss.reader), _missed(miss), lag, *no_fault(miss.write.invoke.time - NEAR_NS, end, evidence)]
+    return Circumstance(LAGGING_NODE, miss.reader, claims, [node])
 
 
 def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
     """Says which nodes returned the missed write in their last reads of its key, if some did and some did not."""
     last = final_reads(miss, evidence)
-    having = [read for read in last if shows(read, miss.write) is True]
-    lacking = [read for read in last if shows(read, miss.write) is False]
+    having = [read for read in last if shows(read, miss.write)]
+    lacking = [read for read in last if not shows(read, miss.write)]
     if not having or not lacking:
         return []
     have, lack = join_and([read.node or "" for read in having]), join_and([read.node or "" for read in lacking])
@@ -358,18 +380,25 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
     """Detects an anomaly of any kind in which one node served while it was certainly cut off, and another did too."""
     served = [op for op in operations if op.outcome is EventType.OK and op.node]
     if len({op.node for op in served}) > 1:
+        last_ns = max(op.done_ns for op in served)
         for operation in served:
-            node, (begin, end) = operation.node or "", operation.span_ns
-            cut = evidence.isolation_at(node, end)
-            if cut is not None and cut.onset.latest <= begin:
-                claims, nodes = [_served(operation), isolation_claim(node, cut, end)], [node]
-                old = serving_leader(node, begin, evidence)
-                last = max(other.done_ns for other in served)
-                if old is not None and old.node == node and (new := successor(old, begin, last, evidence)) is not None:
-                    claims.append(_succeeded_by(new, evidence))
-                    return Circumstance(DEPOSED_LEADER, operation, claims, [node, new.node])
-                return Circumstance(ISOLATED_NODE, operation, claims, nodes)
+            if found := _served_while_isolated(operation, last_ns, evidence):
+                return found
     return _during_two_leaders(served, evidence)
+
+
+def _served_while_isolated(operation: Operation, until_ns: int, evidence: Evidence) -> Circumstance | None:
+    """If the node was the leader, and had a successor by `until_ns`, the circumstance is a deposed leader."""
+    node, (begin, end) = operation.node or "", operation.span_ns
+    cut = evidence.isolation_at(node, end)
+    if cut is None or cut.onset.latest > begin:
+        return None
+    claims = [_served(operation), isolation_claim(node, cut, end)]
+    old = serving_leader(node, begin, evidence)
+    new = successor(old, begin, until_ns, evidence) if old and old.node == node else None
+    if new is None:
+        return Circumstance(ISOLATED_NODE, operation, claims, [node])
+    return Circumstance(DEPOSED_LEADER, operation, [*claims, _succeeded_by(new, evidence)], [node, new.node])
 
 
 def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -404,17 +433,15 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
     attempts, read = repeated_requests(operations, evidence), operations[-1]
     repeated = operation_claim(f", and had taken effect more than once by {format_time(read.done_ns)}", read)
     for attempt in attempts:
-        if attempt.outcome is EventType.INFO and attempt.completion is not None and (node := attempt.node):
-            unanswered = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt, False)}", attempt)
-            return Circumstance(TIMED_OUT, attempt, [unanswered, repeated], [node])
+        if attempt.outcome is EventType.INFO and attempt.completion is not None and attempt.node:
+            return Circumstance(TIMED_OUT, attempt, [response_claim(attempt), repeated], [attempt.node])
     if len(attempts) != 1 or attempts[0].outcome is not EventType.OK or read.f in REMOVALS:
         return None  # a queue may have delivered one element twice
     attempt, done = attempts[0], attempts[0].done_ns
     for crash in crashes(evidence):
         if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names("targets"):
-            sent = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt, False)}", attempt)
-            claims = [sent, _crash_claim(crash, done, evidence), repeated]
+            claims = [response_claim(attempt), _crash_claim(crash, done, evidence), repeated]
             return Circumstance(REPEATED, attempt, claims, crash.names("targets"))
-    acknowledged = operation_claim(f"{describe_operation(attempt)} {describe_response(attempt)}", attempt)
+    acknowledged = response_claim(attempt, with_duration=True)
     twice = operation_claim(", and was applied twice although the client called it once", attempt, APPLIED_TWICE)
     return Circumstance(APPLIED_TWICE, attempt, [acknowledged, twice], [attempt.node] if attempt.node else [])

@@ -27,14 +27,17 @@ _ABBREVIATIONS: Final = {
 
 
 class Damage(NamedTuple):
+    """One change that a fault made to a node's files."""
+
     fault: Fault
     path: str
     text: str
     limitation: str = ""
     """Says why a real disk might not have lost this."""
     undone: str = ""
-    """The kind of change to a name that was undone, if the file's content is not concerned."""
+    """CREATING, RENAMING or REMOVING if the fault undid such a change. It is empty if the content was damaged."""
     only_under_posix: bool = False
+    """True if POSIX allows this loss, but ext4 would not have had it."""
 
 
 def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
@@ -58,10 +61,10 @@ def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
 
 def caveats_of(damages: Sequence[Damage]) -> list[Claim]:
     """Returns the main reason why a real disk might not have done this damage, if there is one."""
-    # A file that is gone says more than an undone rename, and one that returns is mostly harmless.
+    # A removed file that returns is mostly harmless, and a file that is gone matters more than an undone rename.
     lost = [each for each in damages if each.only_under_posix and each.undone != REMOVING]
     if lost:
-        first = min(lost, key=lambda each: each.undone != CREATING)
+        first = next((each for each in lost if each.undone == CREATING), lost[0])
         return [Claim(text=f"In the power failure, {first.text}. {DIRECTORY_CAVEAT}", fact=CAVEAT)]
     limitation = next((each.limitation for each in damages if each.limitation), "")
     return [Claim(text=limitation, fact=LIMITATION)] if limitation else []
@@ -72,8 +75,10 @@ def _describe_loss(file: Mapping[str, Any]) -> str:
     left_zeros = file.get("left_zeros") is True
     if not kept:
         amount = f"lost its {lost:,}"
+    elif left_zeros:
+        amount = f"lost {lost:,} of its {kept + lost:,}"
     else:
-        amount = f"lost {lost:,} of its {kept + lost:,}" if left_zeros else f"kept {kept:,} of its {kept + lost:,}"
+        amount = f"kept {kept:,} of its {kept + lost:,}"
     zeros = ", which left zeros in the file" if left_zeros else ""
     return f"{display_path(file.get('path'))} {amount} unsynced bytes{zeros}"
 
@@ -86,15 +91,16 @@ def display_path(path: Any) -> str:
 def names_file(error: str, path: str) -> bool:
     """Returns True if an error has a file's name or directory. One common word, such as "log", is not enough."""
     text = _CAMEL_CASE.sub(" ", error).lower()
-    names = (part for part in _telling_parts(path) if not part.isalpha())
+    names = (part for part in _distinctive_parts(path) if not part.isalpha())
     return any(re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-])", text) for name in names)
 
 
 def shared_words(path: str, error: str) -> set[str]:
-    return _words(" ".join(_telling_parts(path))) & _words(error)
+    """Returns the words that an error has in common with a file's name and directory."""
+    return _words(" ".join(_distinctive_parts(path))) & _words(error)
 
 
-def _telling_parts(path: str) -> list[str]:
+def _distinctive_parts(path: str) -> list[str]:
     """Returns a file's name and its directory, unless that is the top one, which holds every file."""
     *directories, name = _CAMEL_CASE.sub(" ", path).lower().split("/")
     return [directories[-1], name] if len(directories) > 1 else [name]

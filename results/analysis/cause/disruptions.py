@@ -49,18 +49,19 @@ def interrupts(fault: Fault) -> bool:
 
 
 def crash_verb(fault: Fault, nodes: Sequence[str]) -> str:
-    """Says what a crash did to these nodes. A server that was shut down gracefully had time to finish its work."""
+    """Says what a crash did to these nodes, such as "were killed" or "lost power"."""
     effect = crash_effect(fault) or Effect.STOPS_PROCESS
-    verb, seen = CRASH_VERBS[effect], [*map(fault.evidence_on, nodes)]
-    if effect is Effect.STOPS_PROCESS:
-        if all(each.get(FORCED) is False for each in seen):
+    verb = CRASH_VERBS[effect]
+    if effect is Effect.STOPS_PROCESS:  # a server that was shut down gracefully had time to finish its work
+        reports = [fault.evidence_on(node) for node in nodes]
+        if all(report.get(FORCED) is False for report in reports):
             verb = "{was} shut down gracefully"
-        elif all(each.get(FORCED) for each in seen):
+        elif all(report.get(FORCED) for report in reports):
             verb = "{was} told to shut down, and killed after the grace period"
-        elif all("pid" in each for each in seen):  # a plug-in may have stopped it in any way
+        elif all("pid" in report for report in reports):  # without one, a plug-in may have stopped it in any way
             verb = "{was} killed"
-    words = {"was": "was", "its": "its"} if len(nodes) == 1 else {"was": "were", "its": "their"}
-    return verb.format(**words) + ("" if fault.id else " in the final restart")
+    text = verb.format(was="was", its="its") if len(nodes) == 1 else verb.format(was="were", its="their")
+    return text if fault.id else f"{text} in the final restart"
 
 
 def victims(fault: Fault) -> list[str]:
@@ -70,6 +71,7 @@ def victims(fault: Fault) -> list[str]:
 
 
 def links_of(fault: Fault) -> list[tuple[str, str]]:
+    """Returns the sender and the receiver of each link that a fault hit."""
     return [link.partition("->")[::2] for link in fault.names("cut") or fault.names("links")]
 
 
@@ -91,8 +93,9 @@ def are_connected(one: str, other: str, time: int, evidence: Evidence) -> bool:
 
 def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isolation | None:
     """Returns the first isolation of a node that lasted into a period."""
-    starts = (fault.from_ns for fault in evidence.faults if begin < fault.from_ns <= end)
-    return next(filter(None, (evidence.isolation_at(node, time) for time in (begin, *starts))), None)
+    starts = [fault.from_ns for fault in evidence.faults if begin < fault.from_ns <= end]
+    isolations = (evidence.isolation_at(node, time) for time in (begin, *starts))
+    return next(filter(None, isolations), None)
 
 
 def cited_faults(claims: Sequence[Claim], evidence: Evidence) -> list[Fault]:
@@ -114,23 +117,29 @@ def no_fault(begin: int, end: int, evidence: Evidence) -> list[Claim]:
 
 def last_leaders(time: int, evidence: Evidence) -> list[Leadership]:
     """Returns the leaderships of the running nodes that led when they last reported, oldest first."""
-    down = {node for fault in crashes(evidence) if _is_down(fault, time, evidence) for node in fault.names("targets")}
+    down = _stopped_nodes(time, time, evidence)
     latest = {each.node: each for each in evidence.leaderships if each.begin <= time and each.node not in down}
-    states = ((each, evidence.timelines[node].at(time)) for node, each in latest.items())
-    leading = [each for each, state in states if state is not None and state.role == LEADER]
+    leading = []
+    for node, leadership in latest.items():
+        state = evidence.timelines[node].at(time)
+        if state is not None and state.role == LEADER:
+            leading.append(leadership)
     return sorted(leading, key=lambda each: each.begin)
 
 
-def _is_down(fault: Fault, time: int, evidence: Evidence) -> bool:
-    begin, end = fault.surely_ns(evidence.end_ns)
-    return Effect.STOPS_PROCESS in fault.effects and begin < time < end
+def _stopped_nodes(begin: int, end: int, evidence: Evidence) -> set[str]:
+    """Returns the nodes that a fault had certainly stopped throughout a period."""
+    nodes: set[str] = set()
+    for fault in crashes(evidence):
+        stopped_ns, restarted_ns = fault.surely_ns(evidence.end_ns)
+        if Effect.STOPS_PROCESS in fault.effects and stopped_ns < begin and end < restarted_ns:
+            nodes.update(fault.names("targets"))
+    return nodes
 
 
 def served_elsewhere(operation: Operation, evidence: Evidence) -> bool:
     """Returns True if an operation succeeded although its recorded node was certainly stopped throughout."""
-    stops = (fault for fault in crashes(evidence) if operation.node in fault.names("targets"))
-    down = any(all(_is_down(fault, time, evidence) for time in operation.span_ns) for fault in stops)
-    return down and operation.outcome is EventType.OK
+    return operation.outcome is EventType.OK and operation.node in _stopped_nodes(*operation.span_ns, evidence)
 
 
 def confirmed_leaders(time: int, evidence: Evidence) -> Iterator[Leadership]:
@@ -153,11 +162,11 @@ def servers_of(operation: Operation, evidence: Evidence) -> list[str]:
 
 def serving_leader(node: str, time: int, evidence: Evidence) -> Leadership | None:
     """Returns the leadership under which a client of a node was served: its own, or else the only one."""
-    own = [each for each in last_leaders(time, evidence) if each.node == node]
+    leaders = last_leaders(time, evidence)
+    own = [each for each in leaders if each.node == node]
     own += [each for each in evidence.leaderships if each.node == node and time < each.begin <= time + POLL_NS]
     if own:
         return own[0]
-    leaders = last_leaders(time, evidence)
     if len(leaders) != 1:
         return None
     # If an election came between the polls before and after this time, either leader may have served the client.

@@ -47,14 +47,13 @@ class Elections:
         """Yields elections in which a voter's log was more up to date than the winner's."""
         for leadership in self._evidence.leaderships:
             candidate = _candidate_state(self._timelines[leadership.node], leadership)
-            votes = (
-                _vote(timeline, leadership) for name, timeline in self._timelines.items() if name != leadership.node
-            )
-            for vote in votes:
+            if candidate is None:
+                continue
+            for name, timeline in self._timelines.items():
+                vote = _vote(timeline, leadership) if name != leadership.node else None
                 # A voter that knows the leader may already have its entries.
-                if candidate is None or vote is None or vote.leader is not None or not _is_better(vote, candidate):
-                    continue
-                yield WrongElection(leadership.begin, _outdated_winner_cause(leadership, candidate, vote))
+                if vote is not None and vote.leader is None and _is_better(vote, candidate):
+                    yield WrongElection(leadership.begin, _outdated_winner_cause(leadership, candidate, vote))
 
     def _double_votes(self) -> Iterator[WrongElection]:
         """Yields terms with two leaders and a node that voted for both."""

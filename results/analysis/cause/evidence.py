@@ -75,9 +75,8 @@ class Evidence(RunModel):
         if node is None or node not in self.timelines:
             return None
         begin, end = operation.span_ns
-        known = {
-            (each.leader, each.term) for each in self.timelines[node].within(begin, end) if each.leader is not None
-        }
+        states = self.timelines[node].within(begin, end)
+        known = {(state.leader, state.term) for state in states if state.leader is not None}
         if len(known) != 1:
             return None
         leader, term = known.pop()
@@ -94,10 +93,9 @@ def writes(operation: Operation, value: Any) -> bool:
 
 def last_write(on_key: Sequence[Operation], index: int) -> Operation | None:
     """Returns the last acknowledged write at or before a log index."""
-    known = [op for op in on_key if op.outcome is EventType.OK and op.f in REGISTER_UPDATES and op.matched]
-    return max(
-        (op for op in known if (op.log_index or index + 1) <= index), key=lambda op: op.log_index or 0, default=None
-    )
+    acknowledged = [op for op in on_key if op.outcome is EventType.OK and op.f in REGISTER_UPDATES and op.matched]
+    earlier = [op for op in acknowledged if op.log_index and op.log_index <= index]
+    return max(earlier, key=lambda op: op.log_index or 0, default=None)
 
 
 def end_of(operations: Iterable[Operation], evidence: Evidence) -> int:

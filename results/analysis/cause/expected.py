@@ -1,13 +1,16 @@
-"""Records what each anomaly came after, and marks those that `--expected` covers, with their consequences.
+"""Adds two things to the anomalies of verdict.json, once their causes are known.
 
-Each anomaly is matched on its own, so that a known crash does not cover a different one in the same run. The run stays
-invalid: searches and nightly runs decide what a marked anomaly means for their result.
+`with_circumstances` records what each anomaly came after, such as a kill or a failover, and its likeliest fault.
+Patterns such as "lost after a failover" match these terms (results/analysis/triggers.py).
+
+`with_expected` marks the anomalies that `--expected` covers, and their consequences. Each anomaly is matched on its
+own, so that a known crash does not cover a different one in the same run. The run stays invalid: searches and nightly
+runs decide what a marked anomaly means for their result.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence, Set
-from math import inf
 from typing import Any, Final
 
 import msgspec
@@ -53,6 +56,7 @@ _TERMS: Final = {
     **dict.fromkeys((Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES), triggers.DISK_FAULT),
     Effect.LOSES_UNSYNCED_DATA: triggers.POWER_FAILURE,
 }
+"""The general term under which a pattern can name a fault with each effect."""
 
 
 def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
@@ -61,40 +65,46 @@ def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str,
         return verdict
     stored = decode_verdict(verdict)
     causes = {position: cause for cause in stored.causes for position in cause.anomalies}
-    anomalies = [
-        raw | {"details": {**raw.get("details", {}), **_circumstances(anomaly, causes.get(position), evidence)}}
-        for position, (raw, anomaly) in enumerate(zip(verdict["anomalies"], stored.anomalies, strict=True))
-    ]
+    anomalies = []
+    for position, anomaly in enumerate(verdict["anomalies"]):
+        added = _circumstances(stored.anomalies[position], causes.get(position), evidence)
+        anomalies.append(anomaly | {"details": {**anomaly.get("details", {}), **added}})
     return verdict | {"anomalies": anomalies}
 
 
 def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> dict[str, Any]:
+    """Returns the details to add to an anomaly."""
     end_ns = whole(anomaly.details.get("time")) or _time_ns(anomaly, evidence) or evidence.end_ns
-    operations, circumstance = evidence.operations_at(anomaly.operations), cause.circumstance if cause else ""
-    if anomaly.kind == STALLED:  # its operations only show that work was waiting
-        operations = []
+    circumstance = cause.circumstance if cause else ""
+    # The operations of a stall only show that work was waiting.
+    operations = [] if anomaly.kind == STALLED else evidence.operations_at(anomaly.operations)
     miss = find_miss(anomaly.kind, operations, evidence)
     lost = miss.write if miss and (miss.is_lost or anomaly.kind in _LOSSES) else None
-    faults = _possible_faults(anomaly, cause, lost, end_ns, evidence)
-    if not faults:
+    possible = _possible_faults(anomaly, cause, lost, end_ns, evidence)
+    if not possible:
         return {triggers.AFTER: [triggers.NO_FAULT]}
     miss = _missed_delete(operations, evidence) or miss
-    failed_by = _failed_by(anomaly.kind, operations, faults, evidence)
-    faults = _effective(faults)
-    suspect = failed_by[0].id if failed_by else _suspect(faults, cause, miss, evidence)
-    faults = failed_by or _implicated(anomaly, circumstance, miss, faults, evidence) or faults
+    if outage := _outage_before_failed_write(anomaly.kind, operations, possible, evidence):
+        suspect, faults = outage.id, [outage]
+    else:
+        relevant = _without_background(possible)
+        suspect = _suspect(relevant, cause, miss, evidence)
+        faults = _since_last_correct(anomaly, circumstance, miss, relevant, evidence) or relevant
     after = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
     after |= {triggers.FAULT, triggers.harshest_class(after), *(fault.kind for fault in faults)}
     is_failover = circumstance in _FAILOVERS or _has_election(faults, lost, end_ns, evidence)
     if is_failover and circumstance != LOST_IN_POWER_LOSS:
         after.add(triggers.FAILOVER)
-    deleted = {triggers.MISSED_DELETE: True} if miss and is_delete(miss.write) else {}
-    return {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect, **deleted}
+    details: dict[str, Any] = {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect}
+    if miss and is_delete(miss.write):
+        details[triggers.MISSED_DELETE] = True
+    return details
 
 
 def _possible_faults(
     anomaly: StoredAnomaly, cause: Cause | None, lost: Operation | None, end_ns: int, evidence: Evidence
 ) -> Sequence[Fault]:
+    """Returns the faults that may have led to an anomaly by `end_ns`. `lost` is the write that it lost, if any."""
     if cause is not None and anomaly.kind == STALLED:
         return cited_faults(cause.claims, evidence)
     operations = evidence.operations_at(anomaly.operations)
@@ -106,33 +116,39 @@ def _possible_faults(
     return faults
 
 
-def _effective(faults: Sequence[Fault]) -> list[Fault]:
-    """Leaves out a fault that was only the background of most others, and triggers that were only armed."""
+def _without_background(faults: Sequence[Fault]) -> list[Fault]:
+    """Leaves out a first fault during which most others began, unless it is an outage, and triggers as such.
+
+    A trigger has no effect of its own: the faults that it injects are listed separately."""
     first, *others = faults
-    overlapped = sum(first.overlaps(other.from_ns, other.from_ns) for other in others)
-    candidates = others if 2 * overlapped > len(others) and not first.effects & OUTAGES else [*faults]
+    overlapped = [other for other in others if first.overlaps(other.from_ns, other.from_ns)]
+    is_background = len(overlapped) > len(others) / 2 and not first.effects & OUTAGES
+    candidates = others if is_background else [*faults]
     return [fault for fault in candidates if fault.effects or not fault.details.get("steps")] or candidates
 
 
-def _implicated(
+def _since_last_correct(
     anomaly: StoredAnomaly, circumstance: str, miss: Miss | None, faults: Sequence[Fault], evidence: Evidence
 ) -> list[Fault]:
     """Returns the faults between the last sign that all was well and the anomaly, if there is such a sign."""
     if miss is not None:
-        faults = evidence.during(miss.write.invoke.time, disappearance(miss, evidence)[1].done_ns, faults)
+        _, first_missed = disappearance(miss, evidence)
+        faults = evidence.during(miss.write.invoke.time, first_missed.done_ns, faults)
         power = [fault for fault in faults if Effect.LOSES_UNSYNCED_DATA in fault.effects]
         return power if circumstance == LOST_IN_POWER_LOSS else faults
     if circumstance == CANNOT_RESTART:  # the node did start after its previous stop
         own = [fault for fault in faults if fault.effects & CRASHES and anomaly.details.get("node") in victims(fault)]
         stops = [position for position, fault in enumerate(own[:-1]) if Effect.STOPS_PROCESS in fault.effects]
         return own[max(stops, default=-1) + 1 :]
-    if anomaly.kind == NODE_FAILED and (crashed_ns := whole(anomaly.details.get("time"))):
+    crashed_ns = whole(anomaly.details.get("time"))
+    if anomaly.kind == NODE_FAILED and crashed_ns:
         return evidence.during(crashed_ns - NEAR_NS, crashed_ns, faults)
     first_uses = [evidence.on_key(each.key)[0].invoke.time for each in evidence.operations_at(anomaly.operations)]
     return evidence.during(min(first_uses, default=0), evidence.end_ns, faults)
 
 
 def _has_election(faults: Sequence[Fault], lost: Operation | None, end_ns: int, evidence: Evidence) -> bool:
+    """Returns True if a leader was elected since the first fault or, for a lost write, after a fault close to it."""
     elections_ns = [each.begin for group in evidence.groups.values() for each in group.elections]
     if lost is None:
         return any(faults[0].from_ns <= each <= end_ns + NEAR_NS for each in elections_ns)
@@ -159,20 +175,23 @@ def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss 
     return Miss(updates[-1], reader) if updates and is_delete(updates[-1]) else None
 
 
-def _failed_by(kind: str, operations: Sequence[Operation], faults: Sequence[Fault], evidence: Evidence) -> list[Fault]:
+def _outage_before_failed_write(
+    kind: str, operations: Sequence[Operation], faults: Sequence[Fault], evidence: Evidence
+) -> Fault | None:
     """If a read shows a write that had failed, returns the last outage before that failure."""
     if kind not in FAILED_WRITES or not operations:
-        return []
+        return None
     reader = operations[-1]
     earlier = [each for each in evidence.on_key(reader.key) if each.invoked < reader.returned]
     failed_ns = [each.span_ns[1] for each in earlier if each.outcome is EventType.FAIL and shows(reader, each)]
     if not failed_ns:
-        return []
-    return [fault for fault in faults if fault.effects & OUTAGES and fault.from_ns <= max(failed_ns)][-1:]
+        return None
+    outages = [fault for fault in faults if fault.effects & OUTAGES and fault.from_ns <= max(failed_ns)]
+    return outages[-1] if outages else None
 
 
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
-    """Returns the id of the likeliest fault."""
+    """Returns the id of the likeliest fault: one that kept the reader away, one that the cause cites, or the last."""
     with_effects = [fault for fault in faults if fault.effects] or faults
     ids = [fault.id for fault in with_effects if fault.id]
     absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
@@ -181,7 +200,7 @@ def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, ev
 
 
 def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
-    """Returns the faults that kept the reading node away as the others took the write that it has missed."""
+    """Returns the outages of the reading node during which the other nodes took the write that it missed."""
     during = evidence.during(miss.write.invoke.time - RECONNECTION_NS, miss.written + REPLICATION_NS)
     outages = [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
     return [fault for fault in outages if miss.write.node not in victims(fault)]
@@ -189,9 +208,10 @@ def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
 
 def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault]:
     """Returns the faults of a period, or else those whose effect was not verified, since they may have had one."""
-    undone = [fault for fault in evidence.faults if fault.effects and fault.why_not.startswith(NO_EFFECT)]
-    undone = [fault for fault in undone if fault.from_ns <= end_ns and fault.events[-1].time >= begin_ns]
-    return evidence.during(begin_ns, end_ns) or undone
+    if faults := evidence.during(begin_ns, end_ns):
+        return faults
+    unverified = [fault for fault in evidence.faults if fault.effects and fault.why_not.startswith(NO_EFFECT)]
+    return [fault for fault in unverified if fault.from_ns <= end_ns and fault.events[-1].time >= begin_ns]
 
 
 def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str, evidence: Evidence) -> dict[str, Any]:
@@ -230,27 +250,30 @@ def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Ev
 def _covered(
     verdict: StoredVerdict, patterns: Sequence[str], run: Mapping[str, Any], evidence: Evidence
 ) -> dict[int, str]:
-    """Maps the position of each covered anomaly to its pattern."""
-    failures, anomalies = signatures(run, verdict), verdict.anomalies
+    """Maps the position of each covered anomaly to its pattern.
+
+    An anomaly is covered if a pattern matches it, or if it is another symptom or a consequence of one that matches."""
+    failures = signatures(run, verdict)
+
+    def pattern_of(position: int) -> str:
+        anomaly = verdict.anomalies[position]
+        return matching_pattern(failures[position], _message(anomaly), patterns, triggers.circumstances_of(anomaly))
+
     matched: dict[int, str] = {}
-    covered: dict[int, str] = {}
+    implied: dict[int, str] = {}
     for group in failure_groups(run, verdict):
         # Only the main symptom counts: expecting stale reads must not hide lost writes that also cause one.
-        primary = {position: anomalies[position] for position, failure in failures.items() if failure == group.primary}
-        main = {
-            position: matching_pattern(failures[position], _message(each), patterns, triggers.circumstances_of(each))
-            for position, each in primary.items()
-        }
+        main = {position: pattern_of(position) for position, failure in failures.items() if failure == group.primary}
         matched |= {position: pattern for position, pattern in main.items() if pattern}
         if all(main.values()):
             pattern = next(iter(main.values()))
-            covered |= {position: pattern for position, failure in failures.items() if failure in group.symptoms}
-    times = {position: _time_ns(anomalies[position], evidence) for position in failures}
-    for cause, pattern in matched.items():
+            implied |= {position: pattern for position, failure in failures.items() if failure in group.symptoms}
+    times = {position: _time_ns(verdict.anomalies[position], evidence) for position in failures}
+    for known, pattern in matched.items():
         for position, failure in failures.items():
-            if _follows(failures[cause], times[cause], failure, times[position]):
-                covered.setdefault(position, pattern)
-    return covered | matched
+            if _follows(failures[known], times[known], failure, times[position]):
+                implied.setdefault(position, pattern)
+    return implied | matched
 
 
 def _message(anomaly: StoredAnomaly) -> str:
@@ -264,12 +287,14 @@ def _message(anomaly: StoredAnomaly) -> str:
     return f"{anomaly.text} Its log ends with: {' / '.join(lines)}{quoted}"
 
 
-def _follows(cause: Failure, cause_ns: int | None, failure: Failure, failure_ns: int | None) -> bool:
-    # An unmatched anomaly of the same name is what `containing` sets apart.
-    if failure.has_name_of(cause) or (failure_ns is None and (failure.rule == CRASH or failure.kind == NODE_FAILED)):
+def _follows(known: Failure, known_ns: int | None, other: Failure, other_ns: int | None) -> bool:
+    """Returns True if the other failure may be a consequence of the known one. A time of None is unknown."""
+    if other.has_name_of(known):  # it would have matched, so a pattern's `containing` has set it apart
         return False
-    is_later = (inf if failure_ns is None else failure_ns + ROUNDING_NS) >= (cause_ns or 0)
-    return restates(cause, failure) or (is_later and may_cause(cause, failure))
+    if other_ns is None and (other.rule == CRASH or other.kind == NODE_FAILED):
+        return False
+    is_later = other_ns is None or other_ns + ROUNDING_NS >= (known_ns or 0)
+    return restates(known, other) or (is_later and may_cause(known, other))
 
 
 def _time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
@@ -277,5 +302,4 @@ def _time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
     if (finding := from_simulator(anomaly)) is not None:
         return finding.claims[0].time
     operations = evidence.operations_at(anomaly.operations)
-    known = [op.completion if op.completion and op.completion.type is EventType.OK else op.invoke for op in operations]
-    return max((event.time for event in known), default=None)
+    return max((op.done_ns if op.outcome is EventType.OK else op.invoke.time for op in operations), default=None)

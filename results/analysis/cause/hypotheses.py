@@ -83,7 +83,7 @@ def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict
             by_key.setdefault(operations[-1].key, anomaly)
     deadline = time.process_time() + TIME_LIMIT_S
     budget = Budget(lambda: deadline - time.process_time())
-    fits = {key: _Key(key, by_key[key], evidence, budget).fitting() for key in [*by_key][:MAX_KEYS]}
+    fits = {key: _KeySearch(key, by_key[key], evidence, budget).fitting() for key in [*by_key][:MAX_KEYS]}
     keys_explained = Counter(each.kind for found in fits.values() for each in found)
 
     def support(hypothesis: Hypothesis) -> tuple[int, bool]:
@@ -98,8 +98,8 @@ def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict
     return explanations
 
 
-class _Key:
-    """The operations on the key of one anomaly, and the checkers of their workload."""
+class _KeySearch:
+    """Tries hypotheses on the key of one anomaly, by checking changed copies of that key's history."""
 
     def __init__(self, key: str | None, anomaly: StoredAnomaly, evidence: Evidence, budget: Budget) -> None:
         self._operations = evidence.on_key(key)
@@ -142,6 +142,7 @@ class _Key:
         return any(other.invoke.value == op.invoke.value for other in self._operations if other is not op)
 
     def _suspicion(self, op: Operation) -> tuple[bool, bool, int]:
+        """The anomaly's own writes are the most suspicious, then slow ones, and then the latest."""
         return op.invoked in self._mentioned, _duration(op) > self._slow_ns, op.invoked
 
     def _first(self, kind: str, writes: Sequence[Operation]) -> Hypothesis | None:
@@ -159,7 +160,7 @@ class _Key:
         return self._minimal(REFUSED_BUT_APPLIED, REFUSED_BUT_APPLIED, needed)
 
     def _several_repeated(self) -> Hypothesis | None:
-        """A driver that retries does so with many writes while a fault hits its connections, and with some again."""
+        """Finds a minimal set of repeated writes. A driver may retry many, and repeatedly, during a client fault."""
         exposed = [op for op in self._operations if op.outcome is not EventType.FAIL and self._met_client_fault(op)]
         for retries in range(1, MAX_RETRIES + 1):
             if exposed and self._is_valid(_MAYBE_REPEATED, exposed * retries):
@@ -171,7 +172,7 @@ class _Key:
         return is_write and any(fault.overlaps(op.invoke.time, op.done_ns) for fault in self._client_faults)
 
     def _minimal(self, kind: str, assumption: str, needed: list[Operation]) -> Hypothesis | None:
-        """Drops the writes without which the key stays valid."""
+        """Returns a hypothesis of this `kind`, with only those writes for which the key needs the `assumption`."""
         began_s = time.process_time()
         self._is_valid(assumption, needed)
         # An invalid history takes far longer, because the checker then looks for its smallest counterexample.
@@ -233,7 +234,7 @@ def hypothesis_claims(explanation: Explanation) -> Iterator[Claim]:
     best = explanation.best
     write = best.write
     subject = "the key's history" if write.key is not None else "the history"
-    yield operation_claim(f"{describe_operation(write)} {describe_response(write, best.is_slow)}", write)
+    yield response_claim(write, with_duration=best.is_slow)
     yield operation_claim(f", and {subject} is valid if it was {VERBS[best.kind]}", write, best.kind)
     if best.further and best.kind == APPLIED_TWICE:
         yield Claim(text=f", with {plural(len(best.further), 'further repetition')} of writes during client faults")
@@ -245,7 +246,11 @@ def hypothesis_claims(explanation: Explanation) -> Iterator[Claim]:
         yield operation_claim(f", or else if {refused}{what} was {VERBS[rival.kind]}", rival.write, rival.kind)
 
 
-def describe_response(write: Operation, with_duration: bool = True) -> str:
+def response_claim(write: Operation, *, with_duration: bool = False) -> Claim:
+    return operation_claim(f"{describe_operation(write)} {describe_response(write, with_duration)}", write)
+
+
+def describe_response(write: Operation, with_duration: bool = False) -> str:
     """Returns a predicate such as "was refused through n1 at 1.6 s (leadership lost)"."""
     verbs = {EventType.OK: "was acknowledged", EventType.FAIL: "was refused"}
     parts = [

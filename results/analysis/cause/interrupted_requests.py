@@ -6,7 +6,7 @@ services, possibly long after its response, so a fault on any of them counts.
 
 from __future__ import annotations
 
-from collections.abc import Sequence, Set
+from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -30,7 +30,7 @@ from raftstorm.results.analysis.cause.disruptions import (
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
-from raftstorm.results.analysis.cause.hypotheses import describe_response
+from raftstorm.results.analysis.cause.hypotheses import describe_response, response_claim
 from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Claim
@@ -63,34 +63,32 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
 
 
 def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> Circumstance | None:
+    """Returns the faults that interrupted these updates, or else that two of them were concurrent, if either is so.
+
+    `outcome` is a clause that says what became of them."""
     if not updates:
         return None
-    rivals = next(([one, other] for one, other in pairwise(updates) if other.invoke.time < one.done_ns), [])
-    claims = _describe_rivals(*rivals) if rivals else _describe_updates(updates)
+    concurrent = next(([one, other] for one, other in pairwise(updates) if other.invoke.time < one.done_ns), [])
+    claims = _describe_concurrent(*concurrent) if concurrent else _describe_updates(updates)
     if outcome:
         claims.append(Claim(text=outcome))
-    begin, end = updates[0].invoke.time, _passed_ns(updates, evidence)
-    found = Circumstance(CONCURRENT_REQUESTS, updates[0], claims, _servers(updates), explanations=1 if rivals else 0)
-    # Another replica may do background work for a request, but it has no part in a race between two.
-    siblings = {node for node, role in evidence.roles.items() if role == evidence.roles.get(updates[0].node or "")}
-    bystanders = siblings.difference(found.nodes) if rivals else set()
-    if (interrupted := _with_faults(found, begin, end, evidence, bystanders)) or not rivals:
-        return interrupted
-    return found._replace(claims=[*claims, *no_fault(begin, end, evidence)])
-
-
-def _with_faults(
-    found: Circumstance, begin: int, end: int, evidence: Evidence, bystanders: Set[str]
-) -> Circumstance | None:
-    """Adds the faults of a period that hit more than bystanders, or returns None if there was none."""
-    faults = [fault for fault in evidence.during(begin, end, evidence.faults) if {*victims(fault)} - bystanders]
-    if not faults:
-        return None
-    faults.sort(key=lambda fault: not interrupts(fault))  # a slow link rarely leaves work half done
-    events = [fault_event(fault, main_victim(fault, found.nodes), evidence) for fault in faults]
-    nodes = [*dict.fromkeys([*(str(event.node) for event in events), *found.nodes])]
-    claims, explanations = [*found.claims, *_describe_faults(events)], found.explanations + len(faults)
-    return found._replace(id=INTERRUPTED_REQUEST, claims=claims, nodes=nodes, explanations=explanations)
+    first, servers = updates[0], _servers(updates)
+    begin, end = first.invoke.time, _processed_ns(updates, evidence)
+    unrelated: set[str] = set()
+    if concurrent:  # another replica may do background work for a request, but it has no part in a race between two
+        role = evidence.roles.get(first.node or "")
+        unrelated = {node for node in evidence.roles if evidence.roles[node] == role and node not in servers}
+    faults = [fault for fault in evidence.during(begin, end, evidence.faults) if {*victims(fault)} - unrelated]
+    if faults:
+        faults.sort(key=lambda fault: not interrupts(fault))  # a slow link rarely leaves work half done
+        events = [fault_event(fault, main_victim(fault, servers), evidence) for fault in faults]
+        nodes = [*dict.fromkeys([str(event.node) for event in events] + servers)]
+        claims += _describe_faults(events)
+        explanations = len(faults) + 1 if concurrent else len(faults)
+        return Circumstance(INTERRUPTED_REQUEST, first, claims, nodes, explanations=explanations)
+    if concurrent:
+        return Circumstance(CONCURRENT_REQUESTS, first, [*claims, *no_fault(begin, end, evidence)], servers)
+    return None
 
 
 def _servers(updates: Sequence[Operation]) -> list[str]:
@@ -104,7 +102,7 @@ def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
     return [op for op in same if op.invoked <= acknowledged.invoked and op.outcome is not EventType.FAIL]
 
 
-def _passed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
+def _processed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
     """Returns when these updates had been processed: when a read showed a later addition, or showed them twice."""
     done_ns = max(op.done_ns for op in updates)
     if updates[0].f not in ADDITIONS:
@@ -122,26 +120,24 @@ def _passed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
     return evidence.end_ns
 
 
-def main_victim(fault: Fault, servers: Sequence[str]) -> str:
+def main_victim(fault: Fault, servers: Sequence[str] = ()) -> str:
     """Returns the node from whose side a fault is described: one that served the request, or else a sender."""
     senders = [sender for sender, _ in links_of(fault)]
     return min(victims(fault), key=lambda node: (node not in servers, node not in senders))
 
 
-def _describe_rivals(one: Operation, other: Operation) -> list[Claim]:
-    nodes = join_and(_servers([one, other]))
-    what = f"{describe_operation(one)} and {describe_operation(other)} were in progress"
-    if describe_operation(one) == describe_operation(other):
-        what = f"{describe_operation(one)} was in progress twice"
+def _describe_concurrent(one: Operation, other: Operation) -> list[Claim]:
+    nodes, first, second = join_and(_servers([one, other])), describe_operation(one), describe_operation(other)
+    what = f"{first} was in progress twice" if first == second else f"{first} and {second} were in progress"
     return [operation_claim(f"{what} at once, on {nodes} at {format_time(other.invoke.time)}", other)]
 
 
 def _describe_updates(updates: Sequence[Operation]) -> list[Claim]:
     first, last = updates[0], updates[-1]
-    claims = [operation_claim(f"{describe_operation(first)} {describe_response(first, False)}", first)]
+    claims = [response_claim(first)]
     if last is not first:
         what = "a repetition" if describe_operation(last) == describe_operation(first) else describe_operation(last)
-        claims.append(operation_claim(f", {what} {describe_response(last, False)}", last))
+        claims.append(operation_claim(f", {what} {describe_response(last)}", last))
     return claims
 
 

@@ -1,7 +1,7 @@
 """Selects the lines of the servers' logs that bear on an anomaly.
 
 A server under faults logs errors all the time, so a line that merely coincides with an anomaly is not quoted. It must
-name the key, or tell of a change in the role or the data of a suspect. Lines whose time on the run's clock is not known
+name the key, or report a change in the role or the data of a suspect. Lines whose time on the run's clock is not known
 to within a second are ignored.
 """
 
@@ -30,6 +30,7 @@ _LEVEL: Final = re.compile(
     r"^(?:/[\w-]+]|<\d+\.\d+\.\d+>|\d+\|\w+\|[A-Z]+\||(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
     r"|(?i:INFO?|LOG|NOTICE|DEBUG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
 )
+"""Matches what precedes a message once its timestamp is removed: a level, a process id and punctuation."""
 REPLACED_DATA: Final = re.compile(
     r"roll(?:ing|ed)? ?back(?!:| manager| segment)|(?<!to )truncat|diverg|rewinding|_rewind|flushing old|repair"
     r"|(?:install|restor|appl|load)(?:ed|ied) .*snapshot",
@@ -76,25 +77,25 @@ def mention_of(name: str) -> re.Pattern[str]:
     return re.compile(rf"(?<![^\W_]){re.escape(name)}(?![^\W_])")
 
 
-def warning_about(events: Sequence[Claim], evidence: Evidence) -> Claim | None:
-    """Returns a warning or an error that names the key of an anomaly's events, and precedes the last of them.
+def warning_about(event: Claim, evidence: Evidence) -> Claim | None:
+    """Returns a warning or an error that names the key of an operation, and precedes its response.
 
-    The failure of a group lasts, so if the key has a group of its own, the first error on any node counts.
-    Otherwise it is the last one that the serving node logged during the operation."""
-    key, node, (begin, end) = events[-1].key, events[-1].node, events[-1].span_ns
-    if not key:
+    If the key has a replication group of its own, whose failure would last, the first error on any node counts.
+    Otherwise it is the last warning that the serving node logged during the operation."""
+    if not event.key:
         return None
-    mention = mention_of(key)
-    logs = [log for log, text in evidence.logs.items() if key in text]
-    lines = (line for log in logs for line in _timed_lines(log, evidence) if line.time <= end)
-    found = sorted(line for line in lines if mention.search(line.text) and WARNING.search(line.text))
+    begin, end = event.span_ns
+    mention = mention_of(event.key)
+    logs = [log for log, text in evidence.logs.items() if event.key in text]
+    lines = [line for log in logs for line in _timed_lines(log, evidence) if line.time <= end]
+    warnings = sorted(line for line in lines if mention.search(line.text) and WARNING.search(line.text))
     if mention.search(evidence.group_name):
-        found = [line for line in found if not NETWORK_ERROR.search(line.text)]
-        if first_error := next((line for line in found if _ERROR.search(line.text)), None):
-            return first_error.claim()
+        warnings = [line for line in warnings if not NETWORK_ERROR.search(line.text)]
+        if errors := [line for line in warnings if _ERROR.search(line.text)]:
+            return errors[0].claim()
     else:
-        found = [line for line in found if line.log == node and line.time >= begin - BEFORE_NS]
-    return found[-1].claim() if found else None
+        warnings = [line for line in warnings if line.log == event.node and line.time >= begin - BEFORE_NS]
+    return warnings[-1].claim() if warnings else None
 
 
 def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> list[LogLine]:
@@ -135,10 +136,11 @@ def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int,
 
 def affirms(message: str, topic: re.Pattern[str]) -> bool:
     """Returns True if a message says that something happened, unlike "no repair needed" or "was it truncated?"."""
-    return not message.endswith("?") and any(
-        not _DENIAL_BEFORE.search(message, 0, found.start()) and not _DENIAL_AFTER.match(message, found.end())
-        for found in topic.finditer(message)
-    )
+
+    def is_denied(found: re.Match[str]) -> bool:
+        return bool(_DENIAL_BEFORE.search(message, 0, found.start()) or _DENIAL_AFTER.match(message, found.end()))
+
+    return not message.endswith("?") and not all(map(is_denied, topic.finditer(message)))
 
 
 def logs_of(node: str, evidence: Evidence) -> list[str]:

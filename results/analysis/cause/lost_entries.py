@@ -6,7 +6,7 @@ Nodes whose disks were deliberately wiped or corrupted are excluded.
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from itertools import pairwise
+from itertools import pairwise, product
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.node_timelines import NodeState, NodeTimeline
@@ -49,11 +49,9 @@ class Losses:
         """Returns the restart that lost one of the anomaly's operations, or else the first loss before they ended."""
         end = end_of(operations, self._evidence)
         before = [loss for loss in self.found if loss.back.time <= end]
-        taken = (
-            (loss, operation) for loss in before for operation in operations if self._lost_operation(loss, operation)
-        )
-        if (first := next(taken, None)) is not None:
-            return self._operation_cause(*first)
+        for loss, operation in product(before, operations):
+            if self._lost_operation(loss, operation):
+                return self._operation_cause(loss, operation)
         return self._general_cause(before[0]) if before else None
 
     def _lost_operation(self, loss: Loss, operation: Operation) -> bool:

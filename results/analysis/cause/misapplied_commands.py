@@ -46,8 +46,8 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
     times = counts[canonical(value)]
     if value is None or times > len(sent) or len(sent) < 2:
         return None
-    entries = sorted({at for other in sent if (at := other.log_index) is not None})
-    where = f", as entries {join_and([f'{at:,}' for at in entries])}" if len(entries) == times else ""
+    indexes = sorted({other.log_index for other in sent if other.log_index is not None})
+    where = f", as entries {join_and([f'{index:,}' for index in indexes])}" if len(indexes) == times else ""
     key = "" if operation.key is None else f" of {plain(operation.key, 40)}"
     request = operation_claim(f"request {plain(value, 40)}{key} was sent {_times(len(sent))}", sent[0])
     return cause(ONCE, [request, operation_claim(f" and took effect {_times(times)}{where}", operation)])
@@ -82,11 +82,9 @@ def response_of_another_command(operation: Operation, evidence: Evidence) -> Cau
     refused = next((command for command in (first, second) if command.f == "cas" and not command.matched), None)
     if refused is not None:
         entry = second if refused is first else first
-        text = f"{describe_operation(refused)} was answered without an entry of its own: "
-        text += f"entry {index:,}, which it named, is"
-        return cause(
-            IN_ORDER, [operation_claim(text, refused), operation_claim(f" {describe_operation(entry)}", entry)]
-        )
+        answered = f"{describe_operation(refused)} was answered without an entry of its own"
+        named = operation_claim(f"{answered}: entry {index:,}, which it named, is", refused)
+        return cause(IN_ORDER, [named, operation_claim(f" {describe_operation(entry)}", entry)])
     text = f"{describe_operation(first)} and {describe_operation(second)} were both acknowledged as entry {index:,}"
     return cause(OWN_ENTRY, [operation_claim(text, second), operation_claim(", which can only be one of them", first)])
 

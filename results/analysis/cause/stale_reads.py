@@ -81,18 +81,19 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
         return None
     if any(leadership.term > stale.leadership.term and leadership.begin <= end for leadership in evidence.leaderships):
         return None
-    holds = elected.last_index >= known.commit
-    count = known.commit - stale.saw
-    unconfirmed = _unconfirmed_read(stale.leadership, begin, end, evidence)
-    lacked = f"{' and' if unconfirmed else ','} {'before it knew' if holds else 'without'} {plural(count, 'entry')}"
     answered = "answered a read" if stale.node == elected.node else f"let {stale.node} answer a read"
-    claims: list[Claim] = [
+    claims = [
         operation_claim(f"{elected.node} {answered}", operation),
         trace_claim(f" {format_duration(end - elected.time)} after it was elected", elected),
-        *([trace_claim(", without asking anybody", unconfirmed)] if unconfirmed else []),
-        trace_claim(f"{lacked} that had been committed", known),
     ]
-    return cause((CONFIRMED if unconfirmed else OWN_COMMIT) if holds else HOLDS_ALL, claims)
+    if unconfirmed := _unconfirmed_read(stale.leadership, begin, end, evidence):
+        claims.append(trace_claim(", without asking anybody", unconfirmed))
+    joiner = " and" if unconfirmed else ","
+    entries = f"{plural(known.commit - stale.saw, 'entry')} that had been committed"
+    if elected.last_index < known.commit:
+        return cause(HOLDS_ALL, [*claims, trace_claim(f"{joiner} without {entries}", known)])
+    claims.append(trace_claim(f"{joiner} before it knew {entries}", known))
+    return cause(CONFIRMED if unconfirmed else OWN_COMMIT, claims)
 
 
 def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Evidence) -> NodeState | None:
@@ -100,15 +101,15 @@ def _unconfirmed_read(leadership: Leadership, begin: int, end: int, evidence: Ev
     before, later = evidence.timelines[leadership.node].at(begin), evidence.timelines[leadership.node].after(end)
     if later is None or before is None or not later.unconfirmed:
         return None
-    counted_before = before.unconfirmed or 0 if before.pid == later.pid else 0
+    counted_before = (before.unconfirmed or 0) if before.pid == later.pid else 0
     return later if later.unconfirmed > counted_before else None
 
 
 def _stale_read(operation: Operation, evidence: Evidence) -> StaleRead | None:
     """Returns None unless the read missed a write, and exactly one leader can have served it."""
     node, index = operation.node, operation.log_index
-    asks = operation.f in OBSERVING and operation.outcome is EventType.OK
-    if not asks or operation.invoke.read not in (None, "linearizable", "lease") or node is None or index is None:
+    is_read = operation.f in OBSERVING and operation.outcome is EventType.OK
+    if not is_read or operation.invoke.read not in (None, "linearizable", "lease") or node is None or index is None:
         return None
     newest = evidence.newest_before(operation.invoked)
     missed = None if newest is None else newest.log_index

@@ -1,4 +1,8 @@
-"""Describes work or a replica that stopped advancing: when, after which fault, and what the servers logged."""
+"""Describes work or a replica that stopped advancing: when, after which fault, and what the servers logged.
+
+The `describe_` functions word the anomalies and warnings of the progress check (harness/run/checking/progress.py).
+`stall_cause` explains such an anomaly.
+"""
 
 from __future__ import annotations
 
@@ -27,23 +31,28 @@ _ERROR: Final = re.compile(r"(?i:err|fatal|ftl|panic|critical)|\b[EFC]\d*\b")
 
 def describe_pause(pause: Pause, evidence: Evidence) -> str:
     """Returns a clause such as "work stopped at 4.0 s, when db was killed, and had not resumed 14 s after ..."."""
-    waited = f"{(pause.until_ns - pause.quiet_ns) / NS:.0f} s after {_last_end(pause, evidence)}"
     if pause.advanced.earliest >= pause.quiet_ns:
         waited = f"{(pause.until_ns - pause.advanced.earliest) / NS:.0f} s later"
+    else:
+        waited = f"{(pause.until_ns - pause.quiet_ns) / NS:.0f} s after {_last_end(pause, evidence)}"
     if pause.node is not None:
         stopped = f"{pause.node} answered, but applied nothing after {format_time(pause.advanced.latest)}"
         return f"{stopped}, and was {plural(pause.waiting, 'entry')} behind its leader {waited}"
-    waiting = f"{plural(pause.waiting, 'accepted request')} {'was' if pause.waiting == 1 else 'were'}"
+    requests = f"{plural(pause.waiting, 'accepted request')} {'was' if pause.waiting == 1 else 'were'}"
     if not pause.is_stall:
-        return f"{waiting} still waiting {waited}"
+        return f"{requests} still waiting {waited}"
     if pause.advanced == NO_ADVANCE:
-        return f"no read had shown any work by {format_time(pause.until_ns)}; {waiting} waiting"
-    stopped = f"at {format_time(pause.advanced.earliest)}"
-    if (fault := _stopping_fault(pause.advanced.earliest, pause.operations, pause.node, evidence)) is not None:
-        event = fault_event(fault, main_victim(fault, ()), evidence)
+        return f"no read had shown any work by {format_time(pause.until_ns)}; {requests} waiting"
+    return f"work stopped {_when_stopped(pause, evidence)}, and had not resumed {waited}; {requests} waiting"
+
+
+def _when_stopped(pause: Pause, evidence: Evidence) -> str:
+    """Names the fault at which work stopped, or only the time if work went on after the fault had begun."""
+    if fault := _stopping_fault(pause.advanced.earliest, pause.operations, None, evidence):
+        event = fault_event(fault, main_victim(fault), evidence)
         if pause.advanced.earliest < event.moment_ns + IN_PROGRESS_NS:
-            stopped = f"{event.moment}, when {event.node} {event.text}"
-    return f"work stopped {stopped}, and had not resumed {waited}; {waiting} waiting"
+            return f"{event.moment}, when {event.node} {event.text}"
+    return f"at {format_time(pause.advanced.earliest)}"
 
 
 def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
@@ -55,25 +64,26 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
     fault = crashes[-1] if crashes else faults[-1]
     if not fault.id:
         return "Work resumed only after the final restart"
-    event = fault_event(fault, main_victim(fault, ()), evidence)
+    event = fault_event(fault, main_victim(fault), evidence)
     return f"Work resumed only after {event.node} {event.text} {event.moment}"
 
 
 def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+    """Explains a stall by the fault at which it began, and by what the workers or the replica logged since."""
     stopped_ns, node = whole(anomaly.details.get("time")) or 0, anomaly.details.get("node")
     replica = node if isinstance(node, str) else None
     fault = _stopping_fault(stopped_ns, anomaly.operations, replica, evidence)
     if fault is None:
         return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
-    event = fault_event(fault, replica or main_victim(fault, ()), evidence)
+    event = fault_event(fault, replica or main_victim(fault), evidence)
     claims = [replace(event, text=event.as_sentence())]
     # Work had no chance to resume before a crash that outlasted the first fault, so either may be to blame.
     for other in evidence.during(fault.until_ns, fault.until_ns):
         if other is not fault and other.id and other.effective and crash_effect(other) and not replica:
-            event = fault_event(other, main_victim(other, ()), evidence)
+            event = fault_event(other, main_victim(other), evidence)
             claims.append(replace(event, text=f", and {event.node} {event.text} {event.moment}"))
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
-    # A worker may do a last job between the error that dooms it and its end.
+    # A worker may finish one more job after the error that stops it, so that error may precede the stall.
     since_ns = fault.from_ns if stopped_ns < fault.until_ns + IN_PROGRESS_NS else stopped_ns - IN_PROGRESS_NS
     claims += logged_reason(since_ns, until_ns, replica, evidence)
     return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
@@ -113,7 +123,7 @@ def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
 def _stopping_fault(
     stopped_ns: int, operations: Sequence[int], replica: str | None, evidence: Evidence
 ) -> Fault | None:
-    """Returns the first fault between the last advance and the request that waits in vain, or else the last before."""
+    """Returns the first fault between the last advance and the oldest waiting request, or else the last earlier one."""
     faults = [fault for fault in evidence.disruptions if fault.effective and victims(fault)]
     faults = [fault for fault in faults if replica is None or replica in victims(fault)]
     requests = evidence.operations_at(operations)
@@ -125,6 +135,7 @@ def _stopping_fault(
 
 
 def _last_end(pause: Pause, evidence: Evidence) -> str:
+    """Names the event after which no fault was active any more."""
     ended = [fault for fault in evidence.disruptions if fault.in_force and fault.until_ns <= pause.quiet_ns]
     last = max(ended, key=lambda fault: fault.until_ns, default=None)
     if last is not None and not last.id:

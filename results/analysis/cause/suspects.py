@@ -29,8 +29,10 @@ from raftstorm.results.storage.untrusted_values import plain, show
 
 
 class Suspects(NamedTuple):
+    """The nodes that may have caused one anomaly."""
+
     periods: Mapping[str, tuple[int, int]]
-    """For each node, the time from when it was last known to be right until it was wrong."""
+    """For each node, the time from when it was last known to be correct until it went wrong."""
     events: Sequence[Claim] = ()
     """What the anomaly consists of, such as a write and the read that missed it. The failure is the last."""
 
@@ -39,8 +41,8 @@ class Suspects(NamedTuple):
         return max((end for _, end in self.periods.values()), default=0)
 
     @property
-    def right_ns(self) -> int:
-        """When the data was last known to be right: the start of the first of several operations, or else 0."""
+    def last_correct_ns(self) -> int:
+        """When the data was last known to be correct: the start of the first of several operations, or else 0."""
         return self.events[0].span_ns[0] if len(self.events) > 1 and self.events[0].operation is not None else 0
 
     def distance_ns(self, begin: int, end: int) -> int:
@@ -49,6 +51,7 @@ class Suspects(NamedTuple):
         return min(max(0, begin - until, since - end) for since, until in spans)
 
     def hit_by(self, fault: Fault) -> list[str]:
+        """Returns the suspects that a fault hit during their periods."""
         return [node for node, period in self.periods.items() if node in victims(fault) and fault.overlaps(*period)]
 
 
@@ -58,8 +61,8 @@ def find_suspects(
     """Returns the servers of an anomaly's first wrong result. `write` is the mishandled operation, if known."""
     wrong = max(operations, key=lambda operation: operation.done_ns)
     if (miss := find_miss(kind, operations, evidence)) is not None:
-        last_right, wrong = disappearance(miss, evidence)
-        write = write or last_right
+        last_seen, wrong = disappearance(miss, evidence)
+        write = write or last_seen
     if wrong.node is None or served_elsewhere(wrong, evidence):
         return Suspects({})
     first_ns = min(operation.invoke.time for operation in operations)
@@ -76,7 +79,9 @@ def find_suspects(
 
 
 def _possible_servers(node: str, operation: Operation, evidence: Evidence) -> list[str]:
-    """A request may have been forwarded to a leader whose election the log shows before the polls do."""
+    """Returns the client's node, and the leader to which it may have forwarded the request.
+
+    A log may show that leader's election before the polls do."""
     election = recent_election(operation.done_ns, evidence)
     is_local = operation.invoke.read in LOCAL_READS or evidence.isolation_at(node, operation.done_ns)
     if election and election.node and election.log_line and not is_local:
@@ -95,11 +100,18 @@ def _last_served_ns(node: str, wrong: Operation, evidence: Evidence) -> int:
 
 
 def _operation_event(operation: Operation) -> Claim:
-    verb = {EventType.OK: "acknowledged", EventType.FAIL: "refused"}.get(operation.outcome, "left unanswered")
-    if operation.outcome is EventType.OK and operation.invoke.value is None and not is_delete(operation):
-        value = operation.value
-        if operation.f == "drain" and not value:
-            return operation_claim(f"reported {plain(operation.key or 'the queue', 200)} empty", operation)
-        verb = f"returned {plural(len(value), 'element') if isinstance(value, list) else show(value, 40)} to the"
+    """Says how a node responded, such as "acknowledged write 3 of r1" or "returned 2 to the read of r1"."""
     what = f"the transaction of process {operation.process}" if operation.f == "txn" else describe_operation(operation)
-    return operation_claim(f"{verb} {what}", operation)
+    value = operation.value
+    if operation.outcome is EventType.FAIL:
+        text = f"refused {what}"
+    elif operation.outcome is not EventType.OK:
+        text = f"left unanswered {what}"
+    elif operation.invoke.value is not None or is_delete(operation):
+        text = f"acknowledged {what}"
+    elif operation.f == "drain" and not value:
+        text = f"reported {plain(operation.key or 'the queue', 200)} empty"
+    else:
+        result = plural(len(value), "element") if isinstance(value, list) else show(value, 40)
+        text = f"returned {result} to the {what}"
+    return operation_claim(text, operation)

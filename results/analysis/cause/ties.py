@@ -1,7 +1,10 @@
 """Chooses the few events that led to an anomaly, from a run that may have hundreds of faults.
 
-`TIES` is the one ranking of evidence. An event is mentioned only if it precedes the anomaly and a row finds it, however
-suspicious it looks. An account states what happened, and never that this was the reason.
+A tie is one way in which an event can be related to an anomaly, such as a fault that hit the node which served it.
+`TIES` lists them from the strongest to the weakest, and each has a method of `_Finder` that finds its events. An event
+is mentioned only if it precedes the anomaly and has a tie, however suspicious it looks.
+
+The chosen events form the account of a cause. It states what happened, and never that this was the reason.
 """
 
 from __future__ import annotations
@@ -51,7 +54,7 @@ class _Finder:
         self._suspects, self._evidence = suspects, evidence
         self._operations = [event for event in suspects.events if event.operation is not None]
         self._replicas = {*(evidence.timelines or evidence.nodes)}
-        earlier = evidence.during(suspects.right_ns - NEAR_NS, suspects.end_ns)
+        earlier = evidence.during(suspects.last_correct_ns - NEAR_NS, suspects.end_ns)
         self._faults = [fault for fault in earlier if fault.effective and victims(fault)]
 
     def event(self, fault: Fault) -> Claim:
@@ -65,11 +68,12 @@ class _Finder:
         return self._suspects.distance_ns(fault.from_ns, fault.until_ns)
 
     def key_named(self) -> Iterator[Claim]:
-        """A warning since the key was last right names it, or a damaged file does."""
-        if not self._operations or not (key := self._operations[-1].key):
+        """The anomaly's key appears in a warning since its data was last correct, or in the name of a damaged file."""
+        key = self._operations[-1].key if self._operations else None
+        if not key:
             return
-        warning = warning_about(self._operations, self._evidence)
-        if warning and warning.moment_ns >= self._suspects.right_ns:
+        warning = warning_about(self._operations[-1], self._evidence)
+        if warning and warning.moment_ns >= self._suspects.last_correct_ns:
             yield warning
         if key.isdigit():  # a number in a file's name is a coincidence
             return
@@ -79,6 +83,7 @@ class _Finder:
                 yield self.event(fault)
 
     def wrong_clock(self) -> list[Claim]:
+        """A server's clock was skewed during the operation that went wrong."""
         servers = {*self._suspects.periods, *(event.node for event in self._operations)}
         active = self._evidence.during(*self._operations[-1].span_ns, self._faults) if self._operations else []
         skews = [each for each in active if Effect.SKEWS_CLOCK in each.effects]
@@ -89,26 +94,27 @@ class _Finder:
         end = self._suspects.end_ns
         leading = [each for each in self._evidence.leaderships if each.begin - POLL_NS <= end <= each.end]
         own = next((each for each in leading if each.node in self._suspects.periods and each.begin <= end), None)
-        for rival in leading:
-            if own and rival.node != own.node:
-                since, until = max(own.begin, rival.begin), min(own.end, rival.end)
-                if until - since > NEAR_NS:
-                    text = f"was leader at the same time as {rival.node}, for {format_duration(until - since)}"
-                    yield Claim(text=text, fact="leader", node=own.node, time=since, until=until)
+        if own is None:
+            return
+        for other in leading:
+            since, until = max(own.begin, other.begin), min(own.end, other.end)
+            if other.node != own.node and until - since > NEAR_NS:
+                text = f"was leader at the same time as {other.node}, for {format_duration(until - since)}"
+                yield Claim(text=text, fact="leader", node=own.node, time=since, until=until)
 
     def undone_rename(self) -> Iterator[Claim]:
         """Only one power failure undid a rename on a suspect, which may have gone on with the old file."""
         for node, (begin, end) in self._suspects.periods.items():
-            faults = self._evidence.during(min(begin, self._suspects.right_ns or begin), end)
+            faults = self._evidence.during(min(begin, self._suspects.last_correct_ns or begin), end)
             renames = [each for fault in faults for each in damage_of(fault, node) if each.undone == RENAMING]
             if len({each.fault.id for each in renames}) == 1:
                 failure = fault_event(renames[0].fault, node, self._evidence)
                 yield replace(failure, text=f"{failure.text}, and {renames[0].text}")
 
     def replaced_data(self) -> Iterator[Claim]:
-        """A suspect installed a snapshot, or rolled its log back, since it was last right."""
+        """A suspect installed a snapshot, or rolled its log back, since it was last correct."""
         lines = [
-            last_line([node], REPLACED_DATA, max(begin, self._suspects.right_ns), end, self._evidence)
+            last_line([node], REPLACED_DATA, max(begin, self._suspects.last_correct_ns), end, self._evidence)
             for node, (begin, end) in self._suspects.periods.items()
         ]
         for line in sorted(filter(None, lines), key=lambda line: -line.moment_ns):
@@ -119,24 +125,24 @@ class _Finder:
         """Most replicas lost their unsynced data since the write."""
         for fault in reversed(self._faults):
             hits_most = 2 * len(self._replicas.intersection(victims(fault))) > len(self._replicas)
-            is_later = 0 < self._suspects.right_ns <= fault.onset().latest
+            is_later = 0 < self._suspects.last_correct_ns <= fault.onset().latest
             if Effect.LOSES_UNSYNCED_DATA in fault.effects and hits_most and is_later:
                 yield self.event(fault)
 
     def only_outage(self) -> Iterator[Claim]:
-        """There was one outage since a missed write, or else since a suspect was right, and it hit a suspect."""
+        """There was one outage since a missed write, or else since a suspect was correct, and it hit a suspect."""
         begins = [begin + NEAR_NS for begin, _ in self._suspects.periods.values()]
-        since = self._suspects.right_ns or min(begins, default=0)
+        since = self._suspects.last_correct_ns or min(begins, default=0)
         outages = [each for each in self._evidence.during(since, self._suspects.end_ns) if each.effects & OUTAGES]
         is_only = len(outages) == 1 and outages[0].effective and self._suspects.hit_by(outages[0])
-        if is_only and (self._suspects.right_ns or crash_effect(outages[0])):
+        if is_only and (self._suspects.last_correct_ns or crash_effect(outages[0])):
             yield self.event(outages[0])
 
     def new_leader(self) -> Iterator[Claim]:
         """A suspect had only just been elected."""
         end = self._suspects.end_ns
         election = recent_election(end, self._evidence) if self._operations else None
-        since = max(end - POLL_NS, self._suspects.right_ns)
+        since = max(end - POLL_NS, self._suspects.last_correct_ns)
         if election and election.node in self._suspects.periods and election.moment_ns >= since:
             delay = format_duration(end - election.moment_ns)
             yield replace(election, text=f"{election.text} {delay} before the wrong result")
@@ -148,20 +154,23 @@ class _Finder:
         return [fault_event(each, node, self._evidence) for each in outages if node in victims(each)][-1:]
 
     def faults_in_effect(self) -> list[Claim]:
+        """A fault was active on a suspect during one of the anomaly's own events."""
         hits = [each for each in self._faults if self._suspects.hit_by(each)]
         return self._events(each for each in hits if self._distance_ns(each) <= REPLICATION_NS)
 
     def changed_role(self) -> Iterator[Claim]:
+        """A promotion or a demotion was logged just before a suspect went wrong."""
         for node, (_, end) in self._suspects.periods.items():
             if line := last_line(logs_of(node, self._evidence), ROLE_CHANGE, end - NEAR_NS, end, self._evidence):
                 yield line
 
     def faults_on_suspect(self) -> list[Claim]:
+        """A fault hit a suspect at any time since it was last correct."""
         return self._events(each for each in self._faults if self._suspects.hit_by(each))
 
     def faults_on_replica(self) -> list[Claim]:
         """Another replica had a fault since the write."""
-        since = self._suspects.right_ns
+        since = self._suspects.last_correct_ns
         active = self._evidence.during(since, self._suspects.end_ns, self._faults) if since else []
         return self._events(each for each in active if self._replicas.intersection(victims(each)))
 
@@ -175,6 +184,7 @@ class Tie(NamedTuple):
     is_always_stated: bool = False
     """The event is added to any other cause, because leases and failovers depend on it."""
     remark: str = ""
+    """Follows the event when it is stated as the cause."""
 
 
 TIES: Final = (
@@ -194,14 +204,21 @@ TIES: Final = (
 """From the strongest to the weakest."""
 
 
-def _tied_events(ties: Iterable[Tie], suspects: Suspects, evidence: Evidence) -> list[tuple[Tie, Claim]]:
-    """Returns each event once, with its strongest tie."""
-    finder, found = _Finder(suspects, evidence), dict[object, tuple[Tie, Claim]]()
+class _TiedEvent(NamedTuple):
+    tie: Tie
+    event: Claim
+
+
+def _tied_events(ties: Iterable[Tie], finder: _Finder, suspects: Suspects) -> list[_TiedEvent]:
+    """Returns each event once, with its strongest tie. The anomaly's own events are left out."""
+    seen = {*map(_identity, suspects.events)}
+    found = []
     for tie in ties:
         for event in tie.find(finder):
-            found.setdefault(_identity(event), (tie, event))
-    own = {*map(_identity, suspects.events)}
-    return [each for identity, each in found.items() if identity not in own]
+            if _identity(event) not in seen:
+                seen.add(_identity(event))
+                found.append(_TiedEvent(tie, event))
+    return found
 
 
 def _identity(event: Claim) -> object:
@@ -209,34 +226,39 @@ def _identity(event: Claim) -> object:
 
 
 def explanation(suspects: Suspects, evidence: Evidence, sentences: int) -> list[Claim]:
-    """Returns sentences about the events that explain an anomaly best, in order of time. Each begins with ". "."""
-    best = _tied_events((tie for tie in TIES if tie.explains), suspects, evidence)[:sentences]
-    best.sort(key=lambda each: each[1].moment)
-    return [replace(event, text=f". {event.as_sentence()}{tie.remark}") for tie, event in best]
+    """Returns up to this many sentences about the events that explain an anomaly best, in order of time."""
+    ties = [tie for tie in TIES if tie.explains]
+    best = _tied_events(ties, _Finder(suspects, evidence), suspects)[:sentences]
+    claims: list[Claim] = []
+    for tie, event in sorted(best, key=lambda each: each.event.moment):
+        separator = ". " if claims else ""
+        claims.append(replace(event, text=f"{separator}{event.as_sentence()}{tie.remark}"))
+    return claims
 
 
 def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
-    """Adds the events of the anomaly, the faults that the cause cites, and the events with the strongest ties."""
-    tied = _tied_events(TIES, suspects, evidence)
-    described = {event.fault or "": event for _, event in tied if event.fact == "fault"}
-    finder, cited = _Finder(suspects, evidence), [*filter(victims, cited_faults(cause.claims, evidence))]
-    account = [*reversed(suspects.events), *(described.get(each.id) or finder.event(each) for each in cited)]
+    """Gives a cause its account: the anomaly's own events, the faults that it cites, and the best of the others."""
+    finder = _Finder(suspects, evidence)
+    tied = _tied_events(TIES, finder, suspects)
+    tied_faults = {event.fault or "": event for _, event in tied if event.fact == "fault"}
+    cited = [fault for fault in cited_faults(cause.claims, evidence) if victims(fault)]
+    account = [*reversed(suspects.events)]
+    account += [tied_faults.get(fault.id) or finder.event(fault) for fault in cited]
     for tie, event in tied:
         limit = len(suspects.events) + MIN_CONTEXT if tie.is_weak else MAX_EVENTS
         if event not in account and len(account) < limit:
             account.append(event)
-    if cause.is_known and suspects.events and (extra := _addition(cause, tied, bool(cited))):
-        first = cause.sentences[0]
-        claims = (*first, replace(extra, text=f". {extra.as_sentence()}"), *cause.claims[len(first) :])
-        cause = replace(cause, text="".join(claim.text for claim in claims), claims=claims)
+    if cause.is_known and suspects.events:
+        cause = _with_second_sentence(cause, tied, says_little=not cited and len(cause.sentences) == 1)
     return replace(cause, account=tuple(account), log_lines=tuple(event for event in account if event.log_line))
 
 
-def _addition(cause: Cause, tied: Sequence[tuple[Tie, Claim]], cites_fault: bool) -> Claim | None:
-    """Returns an event that must be stated, or the best one for a cause that says little so far."""
-    says_little = not cites_fault and len(cause.sentences) == 1
+def _with_second_sentence(cause: Cause, tied: Sequence[_TiedEvent], *, says_little: bool) -> Cause:
+    """Inserts into a cause's text an event that is always stated or, if the cause says little, the best event."""
     for tie, event in tied:
-        is_told = any(claim.time == event.time or claim.fact == event.fact == "leader" for claim in cause.claims)
-        if not is_told and (tie.is_always_stated or (says_little and not tie.is_weak)):
-            return event
-    return None
+        is_stated = any(claim.time == event.time or claim.fact == event.fact == "leader" for claim in cause.claims)
+        if not is_stated and (tie.is_always_stated or (says_little and not tie.is_weak)):
+            first = cause.sentences[0]
+            claims = (*first, replace(event, text=f". {event.as_sentence()}"), *cause.claims[len(first) :])
+            return replace(cause, text="".join(claim.text for claim in claims), claims=claims)
+    return cause

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from itertools import product
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -30,33 +29,35 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
     """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`."""
     found = find_causes(verdict, evidence)
     serialized = [msgspec.to_builtins(each) for each in found]
-    first = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
-    rest = {name: value for name, value in verdict.items() if name not in first}
+    head = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
+    rest = {name: value for name, value in verdict.items() if name not in head}
     if found:
-        anomalies = [_with_return(anomaly, evidence) for anomaly in verdict["anomalies"]]
+        anomalies = [_with_time_of_return(anomaly, evidence) for anomaly in verdict["anomalies"]]
         rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
     elif verdict.get("verdict") == Verdict.UNKNOWN and "checkers" in rest:
         rest["checkers"] = [_with_logged_error(result, evidence) for result in rest["checkers"]]
-    return with_failures(first | rest)
+    return with_failures(head | rest)
 
 
 def _with_logged_error(result: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
     """Adds to a checker's reason what the servers logged about the key that it could not decide."""
     key = mapping(result.get("details")).get("undecided_key")
-    if key is None or not (operations := evidence.on_key(key)):
+    if key is None or not evidence.on_key(key):
         return result
-    error = warning_about([operation_claim("", operations[-1])], evidence.about(operations[-1:]))
+    last = evidence.on_key(key)[-1]
+    error = warning_about(operation_claim("", last), evidence.about([last]))
     if error is None:
         return result
     return result | {"reason": f"{result['reason']}. This concerns {plain(key, 200)}. {error.as_sentence()}"}
 
 
-def _with_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+def _with_time_of_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
     """Notes when a "lost" value was read again. A checker names the kind from its counterexample alone."""
     if anomaly.get("kind") not in ("lost-write", "lost-element"):
         return anomaly
     miss = find_miss(anomaly["kind"], evidence.operations_at(anomaly.get("operations") or ()), evidence)
-    if miss is None or not (later := miss.seen_after(miss.reader.done_ns)):
+    later = miss.seen_after(miss.reader.done_ns) if miss else []
+    if not later:
         return anomaly
     return anomaly | {"details": {**anomaly.get("details", {}), "returned_ns": later[0].done_ns}}
 
@@ -65,8 +66,10 @@ def _with_suspected_writes(anomalies: Sequence[Any], found: Sequence[Cause], evi
     """Adds the write of each hypothesis to the counterexamples on its key, which may lack it."""
     extended = [*anomalies]
     for each in found:
-        writes = [claim for claim in each.claims if claim.fact in VERBS][:1]
-        for position, write in product(each.anomalies, writes):
+        write = next((claim for claim in each.claims if claim.fact in VERBS), None)
+        if write is None:
+            continue
+        for position in each.anomalies:
             operations = extended[position].get("operations") or []
             if any(op.key == write.key for op in evidence.operations_at(operations)):
                 extended[position] = extended[position] | {"operations": sorted({*operations, write.operation})}
@@ -77,15 +80,11 @@ def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the verdict object with `failures`: the stable id, the title and the anomalies of each."""
     stored = decode_verdict(verdict)
     symptoms = sorted(signatures({}, stored).items())
-    failures = [
-        {
-            "id": group.primary.id,
-            "title": group.title,
-            **({"site": group.primary.site} if group.primary.site else {}),
-            "anomalies": [position for position, symptom in symptoms if symptom in group.symptoms],
-        }
-        for group in failure_groups({}, stored)
-    ]
+    failures = []
+    for group in failure_groups({}, stored):
+        site = {"site": group.primary.site} if group.primary.site else {}
+        positions = [position for position, symptom in symptoms if symptom in group.symptoms]
+        failures.append({"id": group.primary.id, "title": group.title, **site, "anomalies": positions})
     return {**verdict, "failures": failures}
 
 
@@ -104,9 +103,14 @@ def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
 
 def address(claim: Claim) -> str:
     """Returns the fragment of the report's URL that shows a claim's evidence, such as t=61.70-61.82&op=9947, or ""."""
-    begin, end = max(0, claim.span_ns[0] - AROUND_NS), max(claim.span_ns) + AROUND_NS
-    parts = [] if claim.time is None else [f"t={begin / 1e9:.3f}-{end / 1e9:.3f}"]
-    parts += [] if claim.operation is None else [f"op={claim.operation}"]
-    parts += [] if claim.key is None else [f"q=key:{quote(claim.key, safe='')}"]
-    parts += [] if claim.log_line is None else [f"log={quote(claim.node or '')}:{claim.log_line}"]
+    parts = []
+    if claim.time is not None:
+        begin, end = max(0, claim.time - AROUND_NS), max(claim.span_ns) + AROUND_NS
+        parts.append(f"t={begin / 1e9:.3f}-{end / 1e9:.3f}")
+    if claim.operation is not None:
+        parts.append(f"op={claim.operation}")
+    if claim.key is not None:
+        parts.append(f"q=key:{quote(claim.key, safe='')}")
+    if claim.log_line is not None:
+        parts.append(f"log={quote(claim.node or '')}:{claim.log_line}")
     return "&".join(parts)
