@@ -19,7 +19,6 @@ from raftstorm.results.analysis.failure_signature import (
     failure_groups,
     texts_by_failure,
 )
-from raftstorm.results.analysis.metrics import extract_metrics
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.comments import read_comments
@@ -27,9 +26,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import RunFolder, created_ns
-from raftstorm.results.storage.stored_verdict import (
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
@@ -68,10 +65,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     seed: int | None = None
     commit: str | None = None
     """The tested commit, or else the version or digest."""
-    branch: str | None = None
     operations: int | None = None
     interrupted: Any = None
-    metrics: dict[str, float] = {}
     failures: tuple[ObservedFailure, ...] = ()
     comments: int = 0
     cause: IndexedCause | None = None
@@ -156,7 +151,6 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         bug=metadata.options.bug,
         seed=metadata.seed,
         commit=metadata.tested.commit or version_label(metadata.tested),
-        branch=metadata.tested.branch,
     )
     if verdict is None or result is None:
         return msgspec.structs.replace(entry, why_none=why_none), {}, {}
@@ -168,7 +162,6 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         operations=result.operations.total,
         interrupted=result.interrupted,
         cause=next((IndexedCause(plain(cause.rule, 80), plain(cause.text, 1200)) for cause in stored.causes), None),
-        metrics=extract_metrics(stored),
         failures=_symptoms(texts_by, failure_groups(run, stored)),
     )
     words = {found: "\n".join([_names(found), *texts[:MAX_TEXTS]]) for found, texts in texts_by.items()}
