@@ -96,11 +96,17 @@ def failure_list(request: Request) -> Response:
     )
     groups = _group(_merge(in_runs, failure_histories(nightly)), bugs)
     searched = _searched_bugs(store)
+    others = []
+    for group in groups:  # a bug that a search has listed gets no second row for the nights that showed it
+        if bug := next((each for each in searched if each.is_same(group.clearest.failure)), None):
+            bug.elsewhere.append(group.clearest)
+        else:
+            others.append(group)
     return render(
         request,
         "failures.html.j2",
         searched=searched,
-        groups=[group for group in groups if not any(bug.absorb(group) for bug in searched)],
+        groups=others,
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
     )
@@ -120,13 +126,8 @@ class SearchedBug:
         """The latest description that has a schedule, if any has."""
         return min((entry for _, entry in self.searches), key=lambda entry: entry.schedule is None)
 
-    def absorb(self, group: Group) -> bool:
-        """Takes the row of the nights whose searches have listed the same bug."""
-        failure = group.clearest.failure
-        is_same = failure.group_key == msgspec.structs.replace(self.entry.group.primary, system=self.system).group_key
-        if is_same:
-            self.elsewhere.append(group.clearest)
-        return is_same
+    def is_same(self, failure: Failure) -> bool:
+        return failure.group_key == msgspec.structs.replace(self.entry.group.primary, system=self.system).group_key
 
 
 def _searched_bugs(store: RunStore) -> list[SearchedBug]:
@@ -208,9 +209,7 @@ def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory])
     """Merges the occurrences from individual and nightly runs, most recent first."""
     runs = {one.failure: one for one in in_runs}
     nights = {one.failure: one for one in in_nights}
-    both = [
-        Occurrences(failure, runs.get(failure), nights.get(failure)) for failure in [*dict.fromkeys([*runs, *nights])]
-    ]
+    both = [Occurrences(failure, runs.get(failure), nights.get(failure)) for failure in runs | nights]
     return sorted(both, key=lambda one: one.last_seen, reverse=True)
 
 

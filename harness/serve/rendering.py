@@ -9,7 +9,7 @@ from functools import cache, lru_cache
 from pathlib import Path
 from typing import Any, Final
 
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
+from jinja2 import Environment
 from markupsafe import Markup, escape
 from starlette.requests import Request
 from starlette.responses import HTMLResponse
@@ -20,7 +20,7 @@ from raftstorm.results.storage.sanitize import for_terminal
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views import report
 from raftstorm.results.views.formatting import SYMBOLS
-from raftstorm.results.views.template_cache import TemplateCache
+from raftstorm.results.views.template_cache import html_environment
 
 HERE: Final = Path(__file__).parent
 SHARED: Final = Path(report.__file__).parent / "shared"
@@ -37,14 +37,7 @@ def render(request: Request, template: str, status: int = 200, **values: Any) ->
 
 @cache
 def _environment() -> Environment:
-    environment = Environment(
-        loader=FileSystemLoader(HERE / "templates"),
-        bytecode_cache=TemplateCache(),
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
+    environment = html_environment(HERE / "templates")
     environment.filters |= {"plain": plain, "lines": for_terminal, "time": format_time, "invariant": invariant_title}
     environment.globals |= {"symbols": SYMBOLS, "highlight": highlight, "plural": plural}
     return environment

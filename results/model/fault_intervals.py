@@ -61,7 +61,7 @@ class Fault(FaultInterval):
 
 
 def pair(nemesis: Iterable[Event]) -> list[Fault]:
-    """Returns the faults as the nemesis's events alone date them. `RunModel.faults` knows more."""
+    """Pairs the nemesis's events into faults. `RunModel.faults` has more precise times, from operations and exits."""
     return fault_intervals(nemesis, Fault)
 
 

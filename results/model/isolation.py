@@ -24,24 +24,25 @@ class Isolation(NamedTuple):
 
 
 def find_isolation(
-    node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str], roles: Mapping[str, str] | None = None
+    node: str, time: int, faults: Sequence[Fault], nodes: Sequence[str], roles: Mapping[str, str] = {}
 ) -> Isolation | None:
     """Returns the node's isolation at the given time, or None if it could reach a majority of every role.
 
     Its own role is considered first. Another one matters if it elects the leader, as a lock service does."""
-    tiers: dict[str | None, list[str]] = {(roles or {}).get(node): []}
+    by_role: dict[str | None, list[str]] = {roles.get(node): []}
     for name in nodes:
-        tiers.setdefault((roles or {}).get(name), []).append(name)
-    for role, members in tiers.items():
-        if (cut := _isolation_from(members, node, time, faults)) is not None:
+        by_role.setdefault(roles.get(name), []).append(name)
+    for role, members in by_role.items():
+        if isolation := _isolation_from(members, node, time, faults):
             links = cut_links(faults, time)
             one_way = any((f"{node}->{other}" in links) != (f"{other}->{node}" in links) for other in members)
-            majority = f"the {role} majority" if len(tiers) > 1 else cut.majority
-            return cut._replace(majority=majority + (" in one direction" if one_way else ""))
+            majority = f"the {role} majority" if len(by_role) > 1 else isolation.majority
+            return isolation._replace(majority=f"{majority} in one direction" if one_way else majority)
     return None
 
 
 def _isolation_from(nodes: Sequence[str], node: str, time: int, faults: Sequence[Fault]) -> Isolation | None:
+    """If a node could not reach a majority of `nodes`, goes back through the partitions to when that began."""
     partitions = [fault for fault in faults if Effect.CUTS_LINKS in fault.effects and fault.effective]
     if not _is_isolated(node, time, partitions, nodes):
         return None

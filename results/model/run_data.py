@@ -21,10 +21,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import (
-    StoredVerdict,
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import mappings, plain
 
 TRUNCATED: Final = "The last line of history.jsonl is incomplete because the run was killed. It was ignored."

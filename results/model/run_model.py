@@ -134,7 +134,9 @@ class RunModel:
         return [fault for fault in (self.disruptions if faults is None else faults) if fault.overlaps(begin, end)]
 
     def isolation_at(self, node: str, time: int) -> Isolation | None:
-        """A group of two has no majority that survives a failure, so the whole cluster elects its leader."""
+        """Returns a node's isolation from the majority of the selected group, or else from that of the cluster.
+
+        A group of two has no majority that survives a failure, so the whole cluster elects its leader."""
         if self.group_name and len(self.timelines) > 2 and node in self.timelines:
             cut = find_isolation(node, time, self.faults, [*self.timelines])
             of_group = f"majority of {plain(self.group_name, 40)}"
@@ -172,10 +174,10 @@ class RunModel:
     @cached_property
     def leader_periods(self) -> Sequence[RolePeriod]:
         """When the nodes of the selected group said that they led, without the times in which they did not respond."""
-        periods = (period for timeline in self.timelines.values() for period in timeline.periods())
-        return sorted(
-            (each for each in periods if each.role == LEADER and self.leaderships), key=attrgetter("begin_ns")
-        )
+        if not self.leaderships:
+            return []
+        periods = [each for timeline in self.timelines.values() for each in timeline.periods() if each.role == LEADER]
+        return sorted(periods, key=attrgetter("begin_ns"))
 
     @cached_property
     def _key_groups(self) -> Mapping[str, str]:
@@ -194,8 +196,9 @@ class RunModel:
         names = set() if "" in self.groups else self.groups_of(operations)
         if len(self.groups) == 1 and names - {*self.groups}:  # the only known group may hold none of the keys
             return self._by_group.setdefault(UNLOCATED, replace(self, group_name=UNLOCATED))
-        if len(self.groups) == 1 or len(names) != 1 or (name := names.pop()) not in self.groups:
+        if len(self.groups) == 1 or len(names) != 1 or not names <= self.groups.keys():
             return self
+        (name,) = names
         if name not in self._by_group:
             own = [operation for operation in self.operations if name in self.groups_of([operation])]
             self._by_group[name] = replace(self, operations=own, group_name=name, whole=self)

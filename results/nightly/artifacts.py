@@ -10,9 +10,9 @@ from __future__ import annotations
 import os
 import shutil
 from collections.abc import Iterator, Sequence
-from itertools import zip_longest
+from itertools import chain, zip_longest
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reader import NightlyResult
@@ -30,15 +30,25 @@ OMITTED: Final = "messages.jsonl"
 """This file is large, and a replay recreates it."""
 
 
+class _Part(NamedTuple):
+    """Files of one run that are copied together or not at all."""
+
+    run: str
+    files: list[Path]
+    extends_copy: bool = False
+    """True if they are useful only beside an earlier part of the same run."""
+
+
 def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure]) -> dict[str, str]:
     """Rebuilds `failures/`, and maps each copied run to its copy, both relative to the result. Raises StoreError."""
     folder, bytes_left = result.folder, MAX_BYTES
     copies: dict[str, str] = {}
     try:
         shutil.rmtree(folder / FOLDER, ignore_errors=True)
-        for run, files, is_addition in _by_priority(result, failures):
+        for run, files, extends_copy in _by_priority(result, failures):
             size = sum(file.stat().st_size for file in files)
-            if not files or size > bytes_left or (run in copies) != is_addition:
+            applies = run in copies if extends_copy else run not in copies
+            if not applies or not files or size > bytes_left:
                 continue
             bytes_left -= size
             copies[run] = f"{FOLDER}/{Path(run).name}"
@@ -52,8 +62,8 @@ def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure])
 def main_file(folder: Path, run: str) -> str | None:
     """Returns a run's report, or the log that explains why it has none, relative to `folder`."""
     logs = sorted((folder / run).glob("nodes/*/*.log"), key=lambda path: (not path.stat().st_size, path))
-    reports = [] if logs and not (folder / run / "verdict.json").exists() else [folder / run / REPORT]
-    return next((path.relative_to(folder).as_posix() for path in reports or logs if path.is_file()), None)
+    candidates = logs if logs and not (folder / run / "verdict.json").exists() else [folder / run / REPORT]
+    return next((path.relative_to(folder).as_posix() for path in candidates if path.is_file()), None)
 
 
 def portable_path(path: Path) -> Path:
@@ -62,41 +72,36 @@ def portable_path(path: Path) -> Path:
 
 
 def repeat_command(run: Path) -> str:
-    """A replay ends where the run did, so a reduced schedule is run as a whole."""
+    """Returns the command that repeats a run. A reduced schedule is run anew, since a replay would end early."""
     return command_for("run", run / REPRODUCER) if (run / REPRODUCER).exists() else replay_command(run)
 
 
-def _by_priority(result: NightlyResult, failures: Sequence[CurrentFailure]) -> Iterator[tuple[str, list[Path], bool]]:
-    """Yields the artifacts to copy, most important first, as (run, files, whether they extend an earlier copy)."""
+def _by_priority(result: NightlyResult, failures: Sequence[CurrentFailure]) -> Iterator[_Part]:
     folder = result.folder
     examples = {failure.runs[0]: [*run_files(folder, failure.runs[0])] for failure in failures if failure.runs}
     for run, files in examples.items():
-        yield run, [file for file in files if file.name in REPLAY_FILES], False
+        yield _Part(run, [file for file in files if file.name in REPLAY_FILES])
     for run, files in examples.items():
-        yield run, [file for file in files if file.name not in (*REPLAY_FILES, REPORT)], True
-    for run, files in examples.items():
-        yield run, [file for file in files if file.name == REPORT], True
+        yield _Part(run, [file for file in files if file.name not in (*REPLAY_FILES, REPORT)], extends_copy=True)
+    for run in examples:
+        yield _Part(run, _report_of(folder, run), extends_copy=True)
     for run in _further_runs(failures):
-        yield run, [file for file in run_files(folder, run) if file.name != REPORT], False
-        yield run, _report_of(folder, run), True
+        yield _Part(run, [file for file in run_files(folder, run) if file.name != REPORT])
+        yield _Part(run, _report_of(folder, run), extends_copy=True)
     replayable = {run for failure in failures for run in failure.runs}  # these need more than a report
     for reproduction in result.reproductions():
         if reproduction.run and reproduction.run not in replayable:
-            yield reproduction.run, _report_of(folder, reproduction.run), False
-    for run in _inconclusive_runs(result):
-        yield run, [*run_files(folder, run)], False
+            yield _Part(reproduction.run, _report_of(folder, reproduction.run))
+    last_inconclusive = {each.cell: each.run for each in result.runs if each.run and not each.has_verdict}
+    for run in last_inconclusive.values():
+        yield _Part(run, [*run_files(folder, run)])
 
 
 def _further_runs(failures: Sequence[CurrentFailure]) -> list[str]:
     """Returns the runs that are no failure's first example. The failures take turns."""
     examples = {failure.runs[0] for failure in failures if failure.runs}
-    in_turns = (run for runs in zip_longest(*(failure.runs[1:] for failure in failures)) for run in runs)
-    return list(dict.fromkeys(run for run in in_turns if run and run not in examples))
-
-
-def _inconclusive_runs(result: NightlyResult) -> list[str]:
-    """Returns the last stored run without a verdict of each cell."""
-    return list({each.cell: each.run for each in result.runs if each.run and not each.has_verdict}.values())
+    rounds = zip_longest(*(failure.runs[1:] for failure in failures))
+    return list(dict.fromkeys(run for run in chain.from_iterable(rounds) if run and run not in examples))
 
 
 def _report_of(folder: Path, run: str) -> list[Path]:

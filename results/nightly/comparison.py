@@ -1,4 +1,11 @@
-"""Compares a nightly result with earlier ones. A difference that chance could explain is not reported as a change."""
+"""Compares a nightly result with earlier ones. A difference that chance could explain is not reported as a change.
+
+Each failure of the current result becomes a `CurrentFailure`, with a `Status` such as NEW or KNOWN. Each earlier
+failure that did not recur becomes an `AbsentFailure`, and fix_detection.py decides whether it is fixed.
+
+On real nodes, a cell may be a search (`raftstorm explore`). A search tells its bugs apart, ranks and counts them
+itself, and what it has stored takes precedence over what its few kept runs would show.
+"""
 
 from __future__ import annotations
 
@@ -15,6 +22,7 @@ from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,
     ObservedFailure,
+    Severity,
     combine_groups,
     is_stall,
     merge_groups,
@@ -78,10 +86,10 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     shrunk_size: str | None = msgspec.field(default=None, name="story")
     shrink_error: str | None = None
     trigger: str = ""
-    """What a search has found it to need."""
+    """The faults that are enough to cause it, in words, if a search has found them."""
     possibly_same_as: str = ""
     circumstances: dict[str, str | None] = {}
-    """What it came after on real nodes, each with a stored run."""
+    """What it came after on real nodes, such as "failover", each with a stored run as an example."""
     patterns: tuple[str, ...] = ()
     """The narrowest `expected` patterns that cover it."""
     also_covers: tuple[str, ...] = ()
@@ -90,11 +98,10 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
     needs_silent_drop: bool = False
 
     @property
-    def rank(self) -> tuple[object, ...]:
-        """Its most ordinary circumstance counts."""
-        circumstances = self.circumstances or [""]
+    def severity(self) -> Severity | None:
+        """The severity under its most common circumstance. It is None in a simulation, which records none."""
         is_exotic = self.needs_strict_power or self.needs_silent_drop
-        return min(severity(self.failure, each, is_exotic=is_exotic) for each in circumstances)
+        return min((severity(self.failure, each, is_exotic=is_exotic) for each in self.circumstances), default=None)
 
     @property
     def group(self) -> FailureGroup:
@@ -139,7 +146,7 @@ def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
 
 
 def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
-    """The bugs of a search have the class of their trigger, so only those with the same key are merged."""
+    """Returns the distinct failures of these runs."""
     return merge_groups(group for run in runs for group in run.groups)
 
 
@@ -169,10 +176,10 @@ class _Urgency(NamedTuple):
     is_expected: bool
     status: int
     lacks_schedule: bool
-    harm: tuple[object, ...]
-    """It is empty in a simulation, whose failures all count as equally harmful."""
-    frequency: tuple[object, ...]
-    """It is the same for all bugs of a search, which has ranked them already."""
+    """True for a search's bug that was not reduced to a schedule."""
+    severity: Severity | tuple[()]
+    frequency: tuple[float] | tuple[float, Failure]
+    """The negated failure rate, with the signature to break ties. The bugs of a search keep their own order."""
 
 
 def _urgency(failure: CurrentFailure) -> _Urgency:
@@ -180,12 +187,13 @@ def _urgency(failure: CurrentFailure) -> _Urgency:
         is_expected=failure.expected,
         status=list(Status).index(failure.status),
         lacks_schedule=bool(failure.trigger) and failure.shrunk_size is None,
-        harm=failure.rank if failure.circumstances else (),
+        severity=failure.severity or (),
         frequency=(0.0,) if failure.trigger else (-failure.seen / failure.of, failure.failure),
     )
 
 
 def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
+    """Maps each circumstance under which these runs showed a failure to the first such run that was stored."""
     runs: dict[str, str | None] = {}
     for run in failing:
         for symptom, circumstance in run.circumstances:
@@ -195,10 +203,8 @@ def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict
 
 
 def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
-    """What needs no fault also occurs with one, so its pattern cannot be narrowed."""
-    if not circumstances:
-        return []
-    if NO_FAULT in circumstances:
+    """Returns the narrowest `expected` patterns that cover a failure under these circumstances."""
+    if NO_FAULT in circumstances:  # what needs no fault also occurs with one, so the pattern cannot be narrowed
         return [narrowest_pattern(failure, "")]
     return [narrowest_pattern(failure, circumstance) for circumstance in circumstances]
 
@@ -210,16 +216,15 @@ def _current_failure(
     past: Sequence[JournalEntry],
     expected: bool,
 ) -> CurrentFailure:
-    now, past = current.conclusive, [run for run in past if run.could_show(group)]
-    failing = [run for run in now if any(map(group.is_same, run.groups))]
+    relevant_past = [run for run in past if run.could_show(group)]
+    failing = [run for run in current.conclusive if any(map(group.is_same, run.groups))]
     examples = _examples(group, failing)
     example, example_group = examples[0]
     cells = tuple(dict.fromkeys(run.cell for run in failing))
-    counted = _counted_runs(now, failing, cells)
-    found = example.found or next((run.found for run in failing if run.found), None)
+    counted = _counted_runs(current.conclusive, failing, cells)
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
-    status, first = _classify(group, failing, _comparable(current, earlier), past)
+    status, first = _classify(group, failing, _comparable(current, earlier), relevant_past)
     failure = CurrentFailure(
         status=Status.KNOWN if expected else status,
         failure=group.primary,
@@ -230,7 +235,7 @@ def _current_failure(
         of=len(counted),
         first_seen=first.ended,
         since=first.tested,
-        before=_previous_revision(first, past),
+        before=_previous_revision(first, relevant_past),
         bisection=latest_bisection(group, [*earlier, current]),
         text=example_group.brief,
         cause=example_group.cause,
@@ -240,15 +245,27 @@ def _current_failure(
         tested=example.tested,
         shrunk_size=example.shrunk_size,
         shrink_error=None if example.shrunk_size else shrink_error,
-        trigger=example.schedule.recipe if example.schedule else "",
         circumstances=circumstances,
         patterns=tuple(_patterns(group.primary, circumstances)),
-        needs_strict_power=bool(example.schedule and example.schedule.needs_strict_power),
-        needs_silent_drop=bool(example.schedule and example.schedule.needs_silent_drop),
     )
+    return _with_search_results(failure, example, failing)
+
+
+def _with_search_results(
+    failure: CurrentFailure, example: JournalEntry, failing: Sequence[JournalEntry]
+) -> CurrentFailure:
+    """Adds what the example's short schedule and a search have established about a failure, if there are any."""
+    if schedule := example.schedule:
+        failure = msgspec.structs.replace(
+            failure,
+            trigger=schedule.recipe,
+            needs_strict_power=schedule.needs_strict_power,
+            needs_silent_drop=schedule.needs_silent_drop,
+        )
+    found = next((run.found for run in (example, *failing) if run.found), None)
     if found is None:
         return failure
-    return msgspec.structs.replace(  # what a search has stored takes precedence
+    return msgspec.structs.replace(
         failure,
         seen=found.seen,
         of=found.of,
@@ -284,9 +301,9 @@ def _classify(
 ) -> tuple[Status, JournalEntry]:
     """Returns the status of a failure and the run in which it appeared."""
     first = next((run for run in past if run.shows(group)), None)
-    before = _circumstances(group, past)
+    earlier, now = _circumstances(group, past), _circumstances(group, failing)
     # The same symptom without any fault is another bug.
-    is_new_without_fault = before and NO_FAULT not in before and NO_FAULT in _circumstances(group, failing)
+    is_new_without_fault = earlier and NO_FAULT not in earlier and NO_FAULT in now
     if first is None or is_new_without_fault:
         return _classify_first_occurrence(failing, past)
     if (period := latest_period(group, nights)) is None:  # it occurred in cells that no longer run

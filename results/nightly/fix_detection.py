@@ -49,7 +49,7 @@ class FailurePeriod:
 
     @property
     def evidence(self) -> Evidence:
-        """The stronger of two comparisons: of the cells' own runs, and of the replays of the short schedule.
+        """The evidence for a fix: from the cells' own runs, or from the replays of the short schedule if that is more.
 
         A simulated seed counts once: replaying those that failed would otherwise raise the rate, and with it the
         confidence in a fix."""
@@ -67,7 +67,9 @@ class FailurePeriod:
     @property
     def runs_missing(self) -> int:
         """The number of further clean runs needed to call the failure fixed."""
-        return int(not self.clean) if self.fails_every_run else self.evidence.runs_missing
+        if self.fails_every_run:
+            return 0 if self.clean else 1
+        return self.evidence.runs_missing
 
     @property
     def fails_every_run(self) -> bool:
@@ -80,6 +82,7 @@ class FailurePeriod:
         return [] if self.runs_missing else [run for run in failing if version_key(run.tested) not in fixed]
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
+        """Adds runs without the failure. Those of a version that has shown it are no evidence of a fix."""
         unfixed = set() if self.fails_every_run else version_keys(self.failing) - {None}
         for run in runs:
             (self.affected if version_key(run.tested) in unfixed else self.clean).append(run)
@@ -125,8 +128,7 @@ def clean_runs_needed(failing: int, total: int, risk: float = RISK) -> int:
     hits, misses = failing + 0.5, total - failing + 0.5
 
     def is_unlikely(clean: int) -> bool:
-        return (
-            exp(lgamma(misses + clean) - lgamma(hits + misses + clean) + lgamma(hits + misses) - lgamma(misses)) < risk
-        )
+        log_chance = lgamma(misses + clean) - lgamma(hits + misses + clean) + lgamma(hits + misses) - lgamma(misses)
+        return exp(log_chance) < risk
 
     return bisect_left(range(1 << 31), True, key=is_unlikely)

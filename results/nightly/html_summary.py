@@ -7,8 +7,6 @@ from pathlib import Path
 from statistics import median
 from typing import Final, NamedTuple
 
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
-
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.metrics import FAILOVER
 from raftstorm.results.nightly import text_summary
@@ -20,7 +18,7 @@ from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.event_lanes import event_lanes
-from raftstorm.results.views.template_cache import TemplateCache
+from raftstorm.results.views.template_cache import html_environment
 
 MAX_REASONS: Final = 200
 RECENT_RESULTS: Final = 14
@@ -41,14 +39,7 @@ def render_html(
     result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison, copies: Mapping[str, str]
 ) -> bytes:
     """Renders the page. `copies` maps run directories to their copies under `failures/`."""
-    environment = Environment(
-        loader=FileSystemLoader(Path(__file__).parent),
-        bytecode_cache=TemplateCache(),
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
+    environment = html_environment(Path(__file__).parent)
     recent = [*earlier, result][-RECENT_RESULTS:]
     runs_by_cell = [each.by_cell() for each in recent]
     page = environment.get_template("page.html.j2").render(

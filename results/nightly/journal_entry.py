@@ -73,22 +73,22 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     failed: int
     runs: int
     recipe: str = ""
-    """What it does, in words. Only a schedule that a search has reduced has this and the following fields."""
+    """Its faults, in words. Only a schedule that a search has reduced has this and the following fields."""
     episodes: tuple[str, ...] = ()
     circumstances: tuple[str, ...] = ()
-    """What it brings about before the failure (results/analysis/triggers.py)."""
+    """What the failure came after, such as "kill" and "failover" (results/analysis/triggers.py)."""
     symptoms: tuple[tuple[Failure, float], ...] = ()
-    """Everything that it has produced, each with the share of its runs that did."""
+    """Every symptom that it has caused, each with the share of its runs that showed it."""
     labels: dict[str, int] = {}
     """If the failure hides others in its run, the labels by which a search can avoid it."""
     needs_strict_power: bool = False
     needs_silent_drop: bool = False
     specific: Failure | None = None
-    """The symptom for which it was reduced, if that says more than `failure`, which is what its runs report."""
+    """The symptom for which it was reduced, if that is more specific than the `failure` that its runs report."""
 
     @property
     def trigger(self) -> str:
-        """The class of its trigger."""
+        """The class of fault that the failure needs, such as "power failure"."""
         return harshest_class(self.circumstances) if self.circumstances else self.failure.trigger
 
     @property
@@ -99,14 +99,17 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     def produced(self) -> set[tuple[str, ...]]:
         """The symptom for which it was reduced, and those that at least half of its runs have shown.
 
-        One fault can set off two bugs. Two different anomalies in one workload suggest that, so none counts then."""
+        Two different anomalies in one workload suggest that the faults set off two bugs. Then only the symptom for
+        which it was reduced counts."""
         usual = [each for each, share in self.symptoms if share >= 1 / 2]
         anomalies = {(each.workload, each.symptom) for each in usual if each.workload and each.kind != UNCLASSIFIED}
-        is_ambiguous = len(anomalies) > len({workload for workload, _ in anomalies})
-        return {self.group.primary.symptom, *(each.symptom for each in usual if not is_ambiguous)}
+        workloads = {workload for workload, _ in anomalies}
+        if len(anomalies) > len(workloads):
+            return {self.group.primary.symptom}
+        return {self.group.primary.symptom, *(each.symptom for each in usual)}
 
     def of_system(self, system: str) -> ShortSchedule:
-        """The signatures of a night have the name of the system, and those of a search have none."""
+        """Returns a copy whose signatures name this system. A night needs the name, and a search leaves it empty."""
         specific = self.specific and replace(self.specific, system=system)
         return replace(self, failure=replace(self.failure, system=system), specific=specific)
 
@@ -120,7 +123,7 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
 
 
 class SearchFinding(msgspec.Struct, frozen=True):
-    """What a search knows about the bug for which it kept a run. It was `seen` in this many `of` its runs."""
+    """What a search knows about the bug for which it kept a run. `CurrentFailure` has fields of the same names."""
 
     seen: int
     of: int

@@ -10,6 +10,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
+from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -139,8 +140,8 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     if uncovered := result.uncovered_assertions(MAX_DETAILED):
         blocks.append(f"**Coverage:** {_escape(uncovered)}")
     blocks += map(_escape, text_summary.git_problems(result))
-    sections = (*text_summary.summary_rows(comparison), map(text_summary.reproduction_row, result.reproductions()))
-    if rows := [row for section in sections for row in section]:
+    reproductions = map(text_summary.reproduction_row, result.reproductions())
+    if rows := [*chain(*text_summary.summary_rows(comparison), reproductions)]:
         table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
         blocks.append("\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table))
     if unmatched := text_summary.unmatched_patterns(comparison):
@@ -170,12 +171,13 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
         files.setdefault(f"{ISSUES}/{state}/{name}.md", [title]).extend(blocks)
 
     day = text_summary.format_day(result.began)
-    for failure, row in zip(comparison.failures, text_summary.summary_rows(comparison)[0], strict=True):
+    failure_rows, absent_rows, _ = text_summary.summary_rows(comparison)
+    for failure, row in zip(comparison.failures, failure_rows, strict=True):
         if not failure.expected:
             where = f"On {day}, in {row.frequency} runs of {', '.join(failure.cells)}: {row.note}."
             heading, *details = _failure_blocks(result, comparison, failure)
             add("open", failure.group, [heading, _escape(where), *details])
-    for absent, row in zip(comparison.absent, text_summary.summary_rows(comparison)[1], strict=True):
+    for absent, row in zip(comparison.absent, absent_rows, strict=True):
         if not absent.more and not absent.expected:
             add("gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."])
     return {path: _encode(blocks) for path, blocks in files.items()}
@@ -205,7 +207,9 @@ def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: Curr
     yield "\n".join(items)
     if location := text_summary.replay_location(failure):
         yield f"Replay{location}:"
-    fence = "`" * max(3, 1 + max(map(len, re.findall("`+", failure.command)), default=0))
+    fence = "```"
+    while fence in failure.command:
+        fence += "`"
     yield f"{fence}sh\n{failure.command}\n{fence}"
 
 

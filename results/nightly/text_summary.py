@@ -64,7 +64,9 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     if gaps := result.coverage_gaps():
         more = [f"{len(gaps) - MAX_OTHER_ROWS} more in index.html"] if len(gaps) > MAX_OTHER_ROWS else []
         lines.append(f"Not fully checked: {'; '.join(gaps[:MAX_OTHER_ROWS] + more)}.")
-        lines += [f"Reason: {reason}" for reason, _ in inconclusive_reasons(result)[:1]]
+        if reasons := inconclusive_reasons(result):
+            most_frequent, _ = reasons[0]
+            lines.append(f"Reason: {most_frequent}")
     if uncovered := result.uncovered_assertions(MAX_OTHER_ROWS):
         lines.append(f"Coverage: {plain(uncovered, 400)}")
     lines += _align(rows)
@@ -72,19 +74,24 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     lines += filter(None, [unmatched_patterns(comparison)])
     lines += covered_circumstances(comparison)
     lines += [f"SKIPPED  {cells}: {reason}" for cells, reason in skip_reasons(result)]
-    for failure in [failure for failure in comparison.failures if not failure.expected][:MAX_DETAILED]:
-        lines.append(f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}")
-        lines += [f"    {plain(event.as_event(), 300)}" for event in failure.events]
-        lines += [f"  {label.lower()}: {text}" for label, text in search_facts(failure).items()]
-        if failure.bisection is not None:
-            lines.append(f"  {describe_bisection(failure.bisection)}")
-        if failure.shrink_error:
-            lines.append(f"  not shrunk: {plain(failure.shrink_error, 600)}")
-        size = f" ({plain(failure.shrunk_size, MAX_WIDTH)})" if failure.shrunk_size else ""
-        lines.append(f"  replay{size}{replay_location(failure)}: {failure.command}")
+    unexpected = [failure for failure in comparison.failures if not failure.expected]
+    for failure in unexpected[:MAX_DETAILED]:
+        lines += _details(failure, comparison)
     if any(each.failure for each in result.reproductions()):
         lines.append(f"Details of the expected failures: {portable_path(result.folder / 'index.html')}")
     return "\n".join(lines)
+
+
+def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:
+    lines = [f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}"]
+    lines += [f"    {plain(event.as_event(), 300)}" for event in failure.events]
+    lines += [f"  {label.lower()}: {text}" for label, text in search_facts(failure).items()]
+    if failure.bisection is not None:
+        lines.append(f"  {describe_bisection(failure.bisection)}")
+    if failure.shrink_error:
+        lines.append(f"  not shrunk: {plain(failure.shrink_error, 600)}")
+    size = f" ({plain(failure.shrunk_size, MAX_WIDTH)})" if failure.shrunk_size else ""
+    return [*lines, f"  replay{size}{replay_location(failure)}: {failure.command}"]
 
 
 def headline(result: NightlyResult, comparison: Comparison) -> str:
@@ -99,20 +106,12 @@ def headline(result: NightlyResult, comparison: Comparison) -> str:
 
 def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row]]:
     """Returns table rows for the current failures, the absent failures and the regressions."""
-    return (
-        [
-            Row(each.status, f"{title(each.failure, comparison)}, {_cells(each.cells)}", frequency(each), origin(each))
-            for each in comparison.failures
-        ],
-        [
-            Row("GONE?" if each.more else "GONE", title(each.failure, comparison), _absence(each))
-            for each in comparison.absent
-        ],
-        [
-            Row("SLOWER", f"{plain(metric_label(each.figure), MAX_WIDTH)}, {_cells([each.cell])}", *_regression(each))
-            for each in comparison.regressions
-        ],
-    )
+    current = [
+        Row(each.status, f"{title(each.failure, comparison)}, {_cells(each.cells)}", frequency(each), origin(each))
+        for each in comparison.failures
+    ]
+    absent = [_absence_row(each, comparison) for each in comparison.absent]
+    return current, absent, [_regression_row(each) for each in comparison.regressions]
 
 
 def unmatched_patterns(comparison: Comparison) -> str:
@@ -171,23 +170,34 @@ def inconclusive_reasons(result: NightlyResult) -> list[tuple[str, int]]:
 
 
 def title(failure: Failure, comparison: Comparison) -> str:
-    """Names a failure, adding its system or workload if another failure has the same name."""
+    """Names a failure, with whatever sets it apart from others of that name in parentheses."""
     name = next((each.group.title for each in comparison.failures if each.failure == failure), failure_title(failure))
+    qualifier = _pattern_qualifier(failure, name) or _signature_qualifier(failure, comparison)
+    return f"{name} ({qualifier})" if qualifier else name
+
+
+def _pattern_qualifier(failure: Failure, name: str) -> str:
+    """Returns what the `expected` pattern that covered a failure says beyond the failure's name."""
     pattern, text = split_pattern(failure.pattern)
-    symptom, circumstance = split_name(pattern)
     if failure.pattern and not is_named(failure, pattern):
-        is_matched = circumstance is not None and is_named(failure, symptom)
-        return f"{name} ({plain(circumstance, 40) if is_matched else f'after {plain(failure.pattern, 40)}'})"
-    if text and text not in name:
-        return f"{name} ({plain(text, 40)})"
+        symptom, circumstance = split_name(pattern)
+        if circumstance is not None and is_named(failure, symptom):
+            return plain(circumstance, 40)
+        return f"after {plain(failure.pattern, 40)}"  # it is a consequence of the expected failure
+    return plain(text, 40) if text and text not in name else ""
+
+
+def _signature_qualifier(failure: Failure, comparison: Comparison) -> str:
+    """Returns a failure's system, its workload or both, if other failures have the same title and pattern."""
     listed = [each.failure for each in comparison.failures] + [each.failure for each in comparison.absent]
-    namesakes = [other for other in listed if other != failure and failure_title(other) == failure_title(failure)]
-    namesakes = [other for other in namesakes if other.pattern == failure.pattern]
-    system = comparison.system_names.get(failure.system, failure.system)
-    qualifiers = [system] if any(other.system != failure.system for other in namesakes) else []
-    if any(other.system == failure.system for other in namesakes):
-        qualifiers.append(failure.workload or failure.checker)
-    return f"{name} ({plain(' '.join(qualifiers), 40)})" if qualifiers else name
+    same_title = [other for other in listed if other != failure and failure_title(other) == failure_title(failure)]
+    systems = {other.system for other in same_title if other.pattern == failure.pattern}
+    words = []
+    if systems - {failure.system}:
+        words.append(comparison.system_names.get(failure.system, failure.system))
+    if failure.system in systems:
+        words.append(failure.workload or failure.checker)
+    return plain(" ".join(words), 40)
 
 
 def frequency(failure: CurrentFailure) -> str:
@@ -207,10 +217,8 @@ def evidence(failure: CurrentFailure) -> str:
 def replay_location(failure: CurrentFailure) -> str:
     """Returns " after `git checkout COMMIT`" if the command needs files of the repository, which no artifact holds."""
     commit, words = failure.tested.commit, failure.command.split()
-    names_files = (
-        any(word in _FILE_OPTIONS or ".py" in word or word.endswith(".toml") for word in words) or failure.tested.build
-    )
-    if commit is None or not is_commit_id(commit) or not names_files:
+    names_files = any(word in _FILE_OPTIONS or ".py" in word or word.endswith(".toml") for word in words)
+    if commit is None or not is_commit_id(commit) or not (names_files or failure.tested.build):
         return ""
     build = f" && {failure.tested.build}" if failure.tested.build not in (None, failure.command) else ""
     changes = ", plus the uncommitted changes" if failure.tested.clean is False else ""
@@ -225,7 +233,8 @@ def origin(failure: CurrentFailure) -> str:
         label = version_label(failure.since)
         is_known = label and (failure.before is None or version_label(failure.before))
         return "first occurrence, " + (f"{plain(label, 40)} passed before" if is_known else "version unknown")
-    if not (versions := failure.before and version_range(failure.before, failure.since)):
+    versions = version_range(failure.before, failure.since) if failure.before else ""
+    if not versions:
         text = f"since {format_day(failure.first_seen)}"
     else:
         details = [plural(failure.commits, "commit")] if failure.commits else []
@@ -298,16 +307,19 @@ def _cells(cells: Sequence[str]) -> str:
     return f"{plain(min(tables), MAX_WIDTH)} ({len(cells)} cells)" if len(tables) == 1 else f"{len(cells)} cells"
 
 
-def _absence(failure: AbsentFailure) -> str:
-    more = f"; {plural(failure.more, 'more run')} to confirm" if failure.more else ""
-    return f"{failure.seen} of {failure.of} before, 0 of {failure.clean} now{more}"
+def _absence_row(absent: AbsentFailure, comparison: Comparison) -> Row:
+    name, counts = title(absent.failure, comparison), f"{absent.seen} of {absent.of} before, 0 of {absent.clean} now"
+    if absent.more:
+        return Row("GONE?", name, f"{counts}; {plural(absent.more, 'more run')} to confirm")
+    return Row("GONE", name, counts)
 
 
-def _regression(regression: Regression) -> tuple[str, str]:
+def _regression_row(regression: Regression) -> Row:
+    what = f"{plain(metric_label(regression.figure), MAX_WIDTH)}, {_cells([regression.cell])}"
     unit = "ms" if regression.figure.endswith(" ms") else "ops/s" if regression.figure == THROUGHPUT else "s"
-    versions = plain(version_range(regression.before, regression.since), 80)
     change = f"{format_number(regression.old)} -> {format_number(regression.new)} {unit}"
-    return change, f"{versions} ({regression.pairs} pairs)"
+    versions = plain(version_range(regression.before, regression.since), 80)
+    return Row("SLOWER", what, change, f"{versions} ({regression.pairs} pairs)")
 
 
 def _truncate(rows: Sequence[Row], limit: int) -> list[Row]:
@@ -317,8 +329,9 @@ def _truncate(rows: Sequence[Row], limit: int) -> list[Row]:
 
 
 def _align(rows: Sequence[Row]) -> list[str]:
-    first, second = (max((len(row[column]) for row in rows), default=0) for column in (0, 1))
-    third = max((len(row.frequency) for row in rows if row.note), default=0)
+    status = max((len(row.status) for row in rows), default=0)
+    name = max((len(row.title) for row in rows), default=0)
+    counts = max((len(row.frequency) for row in rows if row.note), default=0)
     return [
-        f"{row.status:<{first}}  {row.title:<{second}}   {row.frequency:<{third}}   {row.note}".rstrip() for row in rows
+        f"{row.status:<{status}}  {row.title:<{name}}   {row.frequency:<{counts}}   {row.note}".rstrip() for row in rows
     ]

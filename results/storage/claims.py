@@ -1,4 +1,9 @@
-"""The data model of a cause: a sentence made of claims, each with a pointer to its evidence."""
+"""The data model of a cause: a text made of claims, each with a pointer to its evidence.
+
+The texts of the claims are simply concatenated, so each one after the first begins with its own punctuation, such as
+", and" or ". ". A cause also has an account: the events that led to its anomaly. Those are claims too, whose text
+follows a node's name, as in "was paused until 6.0 s".
+"""
 
 from __future__ import annotations
 
@@ -56,11 +61,12 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def moment_ns(self) -> int:
         """By when the event had happened. For an operation, that is its response."""
-        return self.by or self.span_ns[0 if self.operation is None else 1]
+        begin, end = self.span_ns
+        return self.by or (begin if self.operation is None else end)
 
     @property
     def moment(self) -> Moment:
-        return Moment(self.span_ns[0] if self.by else self.moment_ns, self.moment_ns)
+        return Moment(self.time or 0, self.by) if self.by else Moment(self.moment_ns, self.moment_ns)
 
     @property
     def when(self) -> str:
@@ -109,7 +115,7 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def sentences(self) -> list[tuple[Claim, ...]]:
-        """In the stored format, a claim that begins a further sentence also holds the full stop of the last."""
+        """The claims of each sentence. A claim whose text starts with ". " begins a new one."""
         begins = [position for position, claim in enumerate(self.claims) if claim.text.startswith(". ")]
         return [self.claims[begin:end] for begin, end in pairwise([0, *begins, len(self.claims)])]
 
@@ -120,13 +126,9 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def events(self) -> tuple[Claim, ...]:
-        """The most relevant events of the account, in order of time."""
-        return tuple(
-            sorted(
-                (self.account or self.log_lines)[:MAX_EVENTS],
-                key=lambda event: (event.fact == FAILURE, event.moment_ns),
-            )
-        )
+        """The most relevant events of the account, in order of time, but with the failure itself last."""
+        relevant = (self.account or self.log_lines)[:MAX_EVENTS]
+        return tuple(sorted(relevant, key=lambda event: (event.fact == FAILURE, event.moment_ns)))
 
 
 def cause(rule: str, claims: Sequence[Claim], anomalies: Sequence[int] = ()) -> Cause:

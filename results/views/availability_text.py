@@ -8,11 +8,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.stored_verdict import (
-    Availability,
-    Quantiles,
-    Served,
-)
+from raftstorm.results.storage.stored_verdict import Availability, Quantiles, Served
 from raftstorm.results.storage.untrusted_values import plain
 
 RECOVERY: Final = (("first_ok_ms", "first response"), ("first_write_ms", "first write"), ("normal_ms", "normal rate"))

@@ -16,12 +16,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
-from raftstorm.results.storage.stored_verdict import (
-    AnyVerdict,
-    StoredAnomaly,
-    StoredVerdict,
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
 
 _VIOLATION_TITLES: Final = {
@@ -70,8 +65,8 @@ class Headline:
 def headlines(checked: AnyVerdict) -> list[Headline]:
     """Returns one headline for each distinct failure of a run, however many checkers detected it."""
     verdict = decode_verdict(checked)
-    positions = {plain(anomaly.text, 1200): i for i, anomaly in reversed([*enumerate(verdict.anomalies)])}
-    return [headline(verdict, positions[group.text], verdict.causes) for group in failure_groups({}, verdict)]
+    texts = [plain(anomaly.text, 1200) for anomaly in verdict.anomalies]
+    return [headline(verdict, texts.index(group.text), verdict.causes) for group in failure_groups({}, verdict)]
 
 
 def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> Headline:
@@ -79,9 +74,11 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     anomaly = verdict.anomalies[position]
     key = "" if anomaly.key is None else f" on {plain(anomaly.key, 200)}"
     expected = " (expected)" if anomaly.expected else ""
-    text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)
     cause = next((cause for cause in causes if position in cause.anomalies), None)
-    title, text = _crash_headline(anomaly, cause) or (_headline_title(anomaly), text)
+    if crash := _crash_headline(anomaly, cause):
+        title, text = crash
+    else:
+        title, text = _headline_title(anomaly), plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)
     bare = Headline(title + key + expected, text, amount=amount_of(anomaly, verdict, cause))
     if cause is None or cause.text == anomaly.text:
         return replace(bare, events=cause.events if cause else ())
@@ -109,13 +106,14 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
     error, how = crash_error(anomaly, short_error), plain(anomaly.details.get("how") or "", 400)
     if "site" not in anomaly.details or not (error or how):
         return None
-    verb = "crashed" if how else "failed"
     if cause is not None and cause.circumstance == CANNOT_RESTART:
         verb = "cannot restart"
+    else:
+        verb = "crashed" if how else "failed"
     title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('version_change', '')}".strip()
-    last = [*filter(None, map(str, listing(anomaly.details.get("log"))))][-1:]
+    lines = [line for line in map(str, listing(anomaly.details.get("log"))) if line]
     gave_up = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128  # a signal is unrelated to the last line
-    ending = f'it {how} after logging "{log_message(last[0])}"' if last and gave_up else f"it {how}"
+    ending = f'it {how} after logging "{log_message(lines[-1])}"' if lines and gave_up else f"it {how}"
     return plain(title, 600), error or ending
 
 

@@ -6,6 +6,7 @@ import shutil
 import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from math import ceil
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -57,19 +58,22 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     verdict = decode_verdict(checked)
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     status, footer = _status(verdict), _footer(verdict, report)
-    evidence = _evidence(verdict)
     isolation = [Field("Isolation", line, 2) for line in isolation_lines(verdict)]
     if verdict.anomalies and not verbose:
         # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
         kept = [gap for gap in verdict.warnings if gap.kind in ("overload", "unrecovered-node")]
         evidence = [Field("Warning", plain(gap.text, 2000), 5) for gap in kept]
+    else:
+        evidence = _evidence(verdict)
     remarks = [*isolation, *_notes(verdict), *evidence]
     if verbose:
         body = [_join(_wrap([*_findings(verdict, verbose=True), *remarks], columns)), *tables(verdict, columns)]
     else:
         # Paths and commands are never wrapped or shortened, so that they can be copied.
-        lines = MAX_LINES - sum(-(-len(line) // columns) for line in (status, *footer)) - bool(footer)
-        body = _fit(verdict, remarks, lines, columns)
+        used = sum(ceil(len(line) / columns) for line in (status, *footer))
+        if footer:
+            used += 1  # the blank line before it
+        body = _fit(verdict, remarks, MAX_LINES - used, columns)
     return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
 
 
@@ -79,15 +83,16 @@ def _status(verdict: StoredVerdict) -> str:
     seed = "" if verdict.seed is None else f"seed {plain(verdict.seed, 40)}"
     parts = [f"{SYMBOLS.get(word, '?')} {word.upper()}{caveat}", str(verdict.interrupted or ""), seed]
     run = verdict.run or verdict.source
+    where = f": {plain(run)}" if run else ""
     model = f", {plain(verdict.format, 40)} checked as {plain(verdict.model, 40)}" if verdict.model else ""
-    return f"{', '.join(filter(None, parts))}{f': {plain(run)}' if run else ''}{model}"
+    return ", ".join(filter(None, parts)) + where + model
 
 
 def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Field]:
-    """Yields the summary lines for the failures, or else for the reasons why the run is inconclusive or its pass is
-    unproven.
-    """
+    """Yields the fields for the failures, or else for the checkers that did not pass."""
     failures = headlines(verdict)
+    if not failures:
+        yield from _checker_problems(verdict)
     for rank, failure in enumerate(failures[:MAX_FAILURES]):
         yield Field("Anomaly", failure.sentence, 1 if rank else 0)
         if failure.cause and not verdict.source:  # a history file alone never reveals a cause
@@ -99,16 +104,18 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
             yield from _list("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
     if len(failures) > MAX_FAILURES:
         yield Field("", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}")
+
+
+def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
-    if not failures:
-        for kind, label in labels.items():
-            results = [result for result in verdict.checkers if result.outcome == kind]
-            results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
-            for rank, result in enumerate(results[:MAX_FAILURES]):
-                reason = plain(result.reason or result.algorithm or "no reason was given", 2000)
-                yield Field(label, f"{plain(result.checker, 60)}: {reason}", 2 if rank else 0)
-            if len(results) > MAX_FAILURES:
-                yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
+    for outcome, label in labels.items():
+        results = [result for result in verdict.checkers if result.outcome == outcome]
+        results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
+        for rank, result in enumerate(results[:MAX_FAILURES]):
+            reason = plain(result.reason or result.algorithm or "no reason was given", 2000)
+            yield Field(label, f"{plain(result.checker, 60)}: {reason}", 2 if rank else 0)
+        if len(results) > MAX_FAILURES:
+            yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
 
 
 def _list(label: str, lines: Sequence[str]) -> list[Field]:
@@ -130,10 +137,10 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
 def _evidence(verdict: StoredVerdict) -> list[Field]:
     warnings = [Field("Warning", plain(gap.text, 2000)) for gap in verdict.warnings]
     if len(warnings) > MAX_WARNINGS + 1:
-        warnings[MAX_WARNINGS:] = [
-            Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
-        ]
-    return [*warnings, *([Field("Tested", plain(" ".join(verdict.tested), 2000), 3)] if verdict.tested else [])]
+        more = Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
+        warnings = [*warnings[:MAX_WARNINGS], more]
+    tested = [Field("Tested", plain(" ".join(verdict.tested), 2000), 3)] if verdict.tested else []
+    return warnings + tested
 
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
@@ -247,7 +254,8 @@ def _fit(verdict: StoredVerdict, remarks: Sequence[Field], lines: int, columns: 
         least = max(reversed([*findings, *statistics]), key=lambda field: field.optional)
         if not least.optional:
             break
-        findings, statistics = ([field for field in part if field is not least] for part in (findings, statistics))
+        findings = [field for field in findings if field is not least]
+        statistics = [field for field in statistics if field is not least]
     return [_join(_wrap(findings, columns)), _join(_wrap(statistics, columns))]
 
 

@@ -1,4 +1,4 @@
-"""Caches compiled Jinja templates on disk, which saves 0.2 s per report.
+"""Loads HTML templates, and caches their compiled form on disk, which saves 0.2 s per report.
 
 The bytecode is stored in __pycache__ next to each template. Jinja invalidates it when the source or the Python version
 changes.
@@ -11,10 +11,23 @@ from contextlib import suppress
 from importlib.util import cache_from_source
 from pathlib import Path
 
+from jinja2 import Environment, FileSystemLoader, StrictUndefined
 from jinja2.bccache import Bucket, BytecodeCache
 
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import write_atomically
+
+
+def html_environment(*folders: Path) -> Environment:
+    """Returns an environment for the templates in these directories. It escapes every value."""
+    return Environment(
+        loader=FileSystemLoader(folders),
+        bytecode_cache=TemplateCache(),
+        autoescape=True,
+        undefined=StrictUndefined,
+        trim_blocks=True,
+        lstrip_blocks=True,
+    )
 
 
 class TemplateCache(BytecodeCache):

@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
-from itertools import pairwise
+from itertools import chain, pairwise
 from statistics import median_low
 from typing import Any, Final, NamedTuple
 
@@ -36,6 +36,15 @@ _MAX_BUCKETS: Final = 1000
 Range = tuple[int, int]
 _CORRECT: Final[Range] = (0, 0)
 _UNKNOWN: Final[Range] = (-UNBOUNDED_NS, UNBOUNDED_NS)
+
+
+class _Alternative(NamedTuple):
+    """From `begin` to `end`, the clock may have been ahead by `low` to `high`."""
+
+    begin: int
+    end: int
+    low: int
+    high: int
 
 
 class Piece(NamedTuple):
@@ -77,14 +86,14 @@ class Clock:
         return sorted(found)
 
     @cached_property
-    def _buckets(self) -> dict[int | None, list[tuple[int, int, int, int]]]:
-        """Indexes the pieces by the readings that they allow. Those that allow too many are under None."""
-        buckets: dict[int | None, list[tuple[int, int, int, int]]] = {}
+    def _buckets(self) -> dict[int | None, list[_Alternative]]:
+        """Indexes the possible offsets by the readings that they allow. Those that allow too many are under None."""
+        buckets: dict[int | None, list[_Alternative]] = {}
         for begin, end, offsets in self.pieces:
             for low, high in offsets:
                 keys = range((begin + low - NS) // _BUCKET_NS, (end + high) // _BUCKET_NS + 1)
                 for key in keys if keys.stop - keys.start <= _MAX_BUCKETS else [None]:
-                    buckets.setdefault(key, []).append((begin, end, low, high))
+                    buckets.setdefault(key, []).append(_Alternative(begin, end, low, high))
         return buckets
 
 
@@ -112,7 +121,7 @@ def node_clock(
     drifts = node in mapping(run.get("clock_rates"))
     differs = drifts or not backend.shares_clock
     polls = _polled_offsets(node, statuses, skews, end_ns) if differs else []
-    sources = [[whole_run], *([*_injected(fault, whole_run.end)] for fault in skews)]
+    sources = [[whole_run]] + [list(_injected(fault, whole_run.end)) for fault in skews]
     if polls:
         constant = median_low(offset for _, offset in polls)
         sources.append([*_drifting(polls)] if drifts else [whole_run._replace(offsets=[(constant, constant)])])
@@ -167,9 +176,9 @@ def _drifting(polls: Sequence[tuple[int, int]]) -> Iterator[Piece]:
 
 def _sum(sources: Sequence[Sequence[Piece]]) -> list[Piece]:
     """Adds up independent offsets. The pieces of one source are in order and do not overlap."""
-    edges = sorted({time for source in sources for piece in source for time in piece[:2]})
+    edges = sorted({time for piece in chain.from_iterable(sources) for time in (piece.begin, piece.end)})
     totals: list[list[Range]] = [[_CORRECT] for _ in edges[1:]]
-    for piece in (piece for source in sources for piece in source):
+    for piece in chain.from_iterable(sources):
         for position in range(bisect_right(edges, piece.begin) - 1, bisect_right(edges, piece.end) - 1):
             sums = sorted({(low + a, high + b) for low, high in totals[position] for a, b in piece.offsets})
             totals[position] = sums if len(sums) <= MAX_OFFSETS else [(sums[0][0], max(high for _, high in sums))]

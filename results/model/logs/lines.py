@@ -42,9 +42,6 @@ _EPOCH: Final = re.compile(r'"(?:ts|time|timestamp)": ?(?P<seconds>\d{10})(?:\.(
 _ELAPSED: Final = re.compile(r"(?P<seconds>\d{1,9})\.(?P<fraction>\d{6})(?= )")
 
 
-# Recognizes the timestamp and the severity of a log line, in the formats that servers commonly use.
-
-
 class Timestamp(NamedTuple):
     time: int
     """Nanoseconds since the epoch. A time without a zone is read as UTC."""
@@ -112,16 +109,20 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     lines = [*numbered]
     stamps = [_timestamp(text, clock) for _, text in lines]
     zone_ns = _zone(next(filter(None, stamps), None), clock)
+    # For each line, the periods in which it may have been written.
     options = [[] if stamp is None else _true_times(stamp, zone_ns, clock) for stamp in stamps]
     for position, (number, _) in enumerate(lines):
-        if stamps[position] is None and (written := bisect_right(clock.written, (number, UNBOUNDED_NS))):
-            time_ns = clock.written[written - 1][1]
-            stamps[position], options[position] = Timestamp(time_ns, DISORDER_NS, 0), [(time_ns, time_ns + DISORDER_NS)]
+        time_ns = _recorded_time(number, clock) if stamps[position] is None else None
+        if time_ns is not None:
+            stamps[position] = Timestamp(time_ns, DISORDER_NS, 0)
+            options[position] = [(time_ns, time_ns + DISORDER_NS)]
     if len(clock.pieces) > 1:
-        options = _mirror(_drop_early(_mirror(_drop_early(options))))
+        options = _drop_early(options)
+        options = _mirror(_drop_early(_mirror(options)))  # drops the times that lie after a later line
     upper_bounds = _upper_bounds(options)
     first = next(filter(None, options), None)
-    time, earliest = None if first is None else _estimate(first, -UNBOUNDED_NS), -UNBOUNDED_NS
+    time = None if first is None else _estimate(first, -UNBOUNDED_NS)
+    earliest = -UNBOUNDED_NS
     placed = []
     for (number, text), stamp, periods, latest in zip(lines, stamps, options, upper_bounds, strict=True):
         if periods and time is not None:
@@ -129,6 +130,12 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
         bounds = (-UNBOUNDED_NS, UNBOUNDED_NS) if clock.foreign else (earliest, max(earliest, latest))
         placed.append(Line(number, text, time, *bounds, stamp if periods else None))
     return TimedLog(placed, zone_ns)
+
+
+def _recorded_time(number: int, clock: Clock) -> int | None:
+    """Returns when the backend saw a line being written, if it recorded that."""
+    position = bisect_right(clock.written, (number, UNBOUNDED_NS))
+    return clock.written[position - 1][1] if position else None
 
 
 def _timestamp(text: str, clock: Clock) -> Timestamp | None:
@@ -179,7 +186,9 @@ def _upper_bounds(options: Sequence[list[Range]]) -> list[int]:
 
 
 def _estimate(periods: Sequence[Range], previous: int) -> int:
-    """Picks the first narrow period that follows the previous line."""
-    begin, end = min(periods, key=lambda each: (each[1] < previous - DISORDER_NS, each[1] - each[0] > DISORDER_NS))
+    """Picks a time in the first narrow period that follows the previous line, as far as there is such a period."""
+    following = [(begin, end) for begin, end in periods if end >= previous - DISORDER_NS] or periods
+    narrow = [(begin, end) for begin, end in following if end - begin <= DISORDER_NS] or following
+    begin, end = narrow[0]
     middle = begin if end - begin <= DISORDER_NS else (begin + end) // 2
     return max(middle, min(previous, end))

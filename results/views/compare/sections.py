@@ -16,18 +16,9 @@ from raftstorm.results.model.fault_intervals import Fault, pair
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import (
-    Recovery,
-    StoredVerdict,
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import Recovery, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import mapping, option, plain
-from raftstorm.results.views.availability_text import (
-    FAILOVER_DEFINITION,
-    RECOVERY,
-    RECOVERY_DEFINITION,
-    time_text,
-)
+from raftstorm.results.views.availability_text import FAILOVER_DEFINITION, RECOVERY, RECOVERY_DEFINITION, time_text
 from raftstorm.results.views.compare.rows import NOTHING, Row, Tone, metric_row, text_row
 
 _EVENTS: Final = msgspec.json.Decoder(Event)

@@ -17,10 +17,7 @@ from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import Cause
-from raftstorm.results.storage.stored_verdict import (
-    StoredAnomaly,
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import is_flat, plain, whole
 from raftstorm.results.views.headline import anomaly_title
 from raftstorm.results.views.report.anomaly_diagram import (

@@ -70,6 +70,7 @@ class Band:
     id: str
     title: str
     sure: list[float]
+    """The left and right edges of the shaded part."""
 
 
 @dataclass
@@ -123,7 +124,6 @@ class Drawing:
     left: float = GUTTER
     right: float = 0.0
     rows_top: float = 0.0
-    rows_bottom: float = 0.0
     axis_y: float = 0.0
     bands: list[Band] = field(default_factory=list)
     bars: list[Bar] = field(default_factory=list)
@@ -166,7 +166,6 @@ def draw(
     draw_faults(picture, context, scale)
     row_tops = _draw_operations(picture, drawn, scale)
     _draw_neighbours(picture, _nearest(neighbours, drawn, scale), scale, row_tops)
-    picture.rows_bottom = picture.height
     _draw_leaders(picture, context, scale)
     draw_axis(picture, drawn, scale)
     return picture
@@ -175,8 +174,7 @@ def draw(
 def response_ns(operation: Operation) -> int | None:
     """Returns the time of a definite response, or None if the outcome is unknown."""
     completion = operation.completion
-    known = completion is not None and completion.type is not EventType.INFO
-    return completion.time if known and completion is not None else None
+    return None if completion is None or completion.type is EventType.INFO else completion.time
 
 
 def window(operations: Sequence[Operation]) -> tuple[int, int]:
@@ -211,7 +209,7 @@ def _caption(operation: Operation) -> str:
     parts = [plain(operation.key, 14) if operation.key is not None else "", plain(node, 12) if node else ""]
     if operation.log_index is not None:
         parts.append(f"log {operation.log_index}")
-    return " · ".join(involved for involved in parts if involved)
+    return " · ".join(filter(None, parts))
 
 
 def title(operation: Operation) -> str:
@@ -391,17 +389,20 @@ def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -
     picture.axis_y = picture.height + 4
     moments = scale.moments[1:-1]
     decimals = 3 if all(after - before >= 1_000_000 for before, after in pairwise(moments)) else 6
-    limits = [0.0, 0.0]
+    free_from = [0.0, 0.0]  # for each of the two rows of labels
     for moment in moments:
         # Rounded as in the anomaly's text, where the moments are far enough apart to keep their order.
         text = seconds(moment) if decimals == 3 else f"{seconds_text(moment, decimals)} s"
         x, half = scale.at(moment), SMALL_PX * len(text) / 2 + 4
-        row = next((row for row, limit in enumerate(limits) if x - half >= limit), None)
-        if row is not None:
-            limits[row] = x + half
-        picture.ticks.append(Label(x, picture.axis_y + 16 + 14 * (row or 0), text if row is not None else ""))
-    _draw_gaps(picture, operations, scale, picture.axis_y + (44 if limits[1] else 30))
-    picture.height = picture.axis_y + (52 if limits[1] else 38)
+        row = next((row for row, free in enumerate(free_from) if x - half >= free), None)
+        if row is None:
+            picture.ticks.append(Label(x, picture.axis_y + 16, ""))
+        else:
+            free_from[row] = x + half
+            picture.ticks.append(Label(x, picture.axis_y + 16 + 14 * row, text))
+    labels_bottom = picture.axis_y + (44 if free_from[1] else 30)
+    _draw_gaps(picture, operations, scale, labels_bottom)
+    picture.height = labels_bottom + 8
 
 
 def _draw_gaps(picture: Drawing, operations: Sequence[Operation], scale: Scale, y: float) -> None:

@@ -8,6 +8,7 @@ are sent as text, since JavaScript numbers cannot represent every integer.
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
+from itertools import pairwise
 from typing import Any, Final
 
 from raftstorm.checkers.events import Event, EventType
@@ -67,12 +68,7 @@ def columns(operations: Sequence[Operation]) -> dict[str, Any]:
 
 def delta_encode(values: Sequence[int]) -> list[int]:
     """Replaces each value with its difference from the previous value."""
-    before = 0
-    result = []
-    for value in values:
-        result.append(value - before)
-        before = value
-    return result
+    return [value - before for before, value in pairwise([0, *values])]
 
 
 def _completed(operation: Operation) -> int:

@@ -28,15 +28,17 @@ _JSON_MESSAGE: Final = re.compile(r'"(?:msg|message)": ?"')
 
 class _Row(NamedTuple):
     source: int
+    """The position of its log in `RunData.logs`."""
     line: Line
     kind: int
+    sort_time: int = 0
 
 
 def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> dict[str, Any]:
     """Returns the lines in order of time. Those of logs without timestamps come last."""
     moments = _moments(data.model.faults, views, causes)
     claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
-    rows: list[tuple[int, _Row]] = []
+    rows: list[_Row] = []
     notes: dict[str, list[str]] = {}
     remaining = BUDGET_BYTES
     by_size = sorted(enumerate(data.logs), key=lambda each: each[1].size)
@@ -53,24 +55,25 @@ def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Caus
         rows += _with_sort_times([*_rows(source, log, timed.lines, count)])
         for note in _notes(timed.lines, count, timed.zone_ns, clock):
             notes.setdefault(note, []).append(log.name)
-    merged = [row for _, row in sorted(rows, key=lambda each: (each[0], each[1].source))]
+    rows.sort(key=lambda row: (row.sort_time, row.source))
     return {
         "sources": [
             {"name": plain(log.name, 60), "file": plain(log.file, 160), "server": log.node is not None}
             for log in data.logs
         ],
         "notes": [plain(f"{', '.join(sorted(names))}: {note}.", 600) for note, names in notes.items()],
-        **_columns(merged),
+        **_columns(rows),
     }
 
 
-def _with_sort_times(rows: Sequence[_Row]) -> Iterator[tuple[int, _Row]]:
-    """A log keeps its own order, even where its timestamps disagree with that."""
+def _with_sort_times(rows: Sequence[_Row]) -> list[_Row]:
+    """Gives each row the latest time so far, so that a log keeps its order even where its timestamps go back."""
     times = (UNBOUNDED_NS if row.line.time is None else row.line.time for row in rows)
-    return zip(accumulate(times, max), rows, strict=True)
+    return [row._replace(sort_time=time) for row, time in zip(rows, accumulate(times, max), strict=True)]
 
 
 def _moments(faults: Sequence[Fault], views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Moment]:
+    """Returns the times around which a large log is excerpted."""
     cited = [claim.time for cause in causes for claim in cause.claims if claim.time is not None]
     cited += [operation.invoke.time for view in views for operation in view.operations[-3:]]
     begins = [fault.from_ns for fault in faults if fault.in_force]

@@ -189,11 +189,10 @@ def _narrow(outline: Outline, first: Interval, focus: tuple[int, int] | None) ->
     sends, end_ns = outline.sends, first.end_ns
     if focus is not None:
         soon = bisect_right(sends, focus[1]) + MAX_INITIAL_MESSAGES // 5
-        end_ns = min([end_ns, *sends[soon : soon + 1]])
-    after = bisect_right(sends, end_ns)
-    begin_ns = (
-        max(first.begin_ns, sends[after - MAX_INITIAL_MESSAGES]) if after > MAX_INITIAL_MESSAGES else first.begin_ns
-    )
+        if soon < len(sends):
+            end_ns = min(end_ns, sends[soon])
+    oldest = bisect_right(sends, end_ns) - MAX_INITIAL_MESSAGES
+    begin_ns = max(first.begin_ns, sends[oldest]) if oldest > 0 else first.begin_ns
     return Interval(min(begin_ns, end_ns - 1000), end_ns)
 
 
@@ -233,7 +232,7 @@ class _Reader:
             elif event in ("fault-begin", "fault-end"):
                 self._fault(time, event, record)
             elif time <= self._interval.end_ns and (node := self._node(record.node)) is not None:
-                self._apply(max(time, self._interval.begin_ns), time, event, node, record)
+                self._apply(time, event, node, record)
         for node in range(len(self._diagram.nodes)):
             self._end_role(node, self._interval.end_ns)
             self._end_down(node, self._interval.end_ns)
@@ -245,9 +244,10 @@ class _Reader:
         index = self._node_index.get(name)
         return self._node_index.get(plain(name, 40)) if index is None else index
 
-    def _apply(self, drawn_ns: int, time: int, event: str, node: int, record: Record) -> None:
-        """Applies a node's event. `drawn_ns` is its time, clamped to the start of the embedded interval."""
+    def _apply(self, time: int, event: str, node: int, record: Record) -> None:
+        """Applies a node's event. One that precedes the embedded interval is drawn at its start."""
         state = self._states[node]
+        drawn_ns = max(time, self._interval.begin_ns)
         inside = time >= self._interval.begin_ns
         if event in ("commit", "role"):
             self._commit(time, node, whole(record.commit), inside)

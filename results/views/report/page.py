@@ -9,15 +9,15 @@ from __future__ import annotations
 import base64
 import hashlib
 import re
+from collections import Counter
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import msgspec
-from jinja2 import ChainableUndefined, Environment, FileSystemLoader
+from jinja2 import ChainableUndefined, Environment
 from markupsafe import Markup
 
 from raftstorm.checkers.events import LOAD, NOTE, EventType
@@ -26,20 +26,16 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.results.analysis.cause.verdict_json import address
 from raftstorm.results.analysis.read_consistency import modes, stale_reads
-from raftstorm.results.model.fault_intervals import Fault, kind_colours, note_text
+from raftstorm.results.model.fault_intervals import kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name
 from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.results.storage.store import write_atomically
-from raftstorm.results.storage.stored_verdict import (
-    Availability,
-    decode_verdict,
-)
+from raftstorm.results.storage.stored_verdict import Availability, decode_verdict
 from raftstorm.results.storage.untrusted_values import (
     inline,
     is_flat,
-    mapping,
     mappings,
     microseconds,
     option,
@@ -65,7 +61,7 @@ from raftstorm.results.views.report.log_panel import log_panel
 from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
 from raftstorm.results.views.report.timeline_tracks import probability_track
 from raftstorm.results.views.report.violation_diagram import draw_violation
-from raftstorm.results.views.template_cache import TemplateCache
+from raftstorm.results.views.template_cache import html_environment
 
 _HERE: Final = Path(__file__).parent
 STYLES: Final = ("shared/style.css", "style.css", "cause.css", "logs.css")
@@ -110,15 +106,9 @@ def page(data: RunData) -> str:
 
 @cache
 def _environment() -> Environment:
-    environment = Environment(
-        loader=FileSystemLoader(_HERE),
-        bytecode_cache=TemplateCache(),
-        autoescape=True,
-        undefined=ChainableUndefined,  # tolerates fields that another version did not write
-        trim_blocks=True,
-        lstrip_blocks=True,
-        keep_trailing_newline=True,
-    )
+    environment = html_environment(_HERE)
+    environment.undefined = ChainableUndefined  # tolerates fields that another version did not write
+    environment.keep_trailing_newline = True
     environment.filters |= {
         "seconds": formatting.seconds_text,
         "duration": formatting.duration_text,
@@ -143,90 +133,89 @@ def _environment() -> Environment:
 
 
 def _context(data: RunData) -> dict[str, Any]:
-    nemesis, faults = data.model.nemesis, data.model.faults
-    colours = kind_colours(faults)
-    context = DiagramContext(faults, colours, data.model.leader_periods, data.model.end_ns)
-    verdict = decode_verdict(data.verdict)
+    """Returns the variables of the templates."""
+    model, verdict = data.model, decode_verdict(data.verdict)
+    colours = kind_colours(model.faults)
+    context = DiagramContext(model.faults, colours, model.leader_periods, model.end_ns)
     word, sentence = formatting.describe_verdict(data.verdict)
-    causes = causes_of(data)
-    views = _with_messages(data, context, describe_anomalies(data, context, causes))
-    groups = group_by_cause(views, causes)
-    messages = _message_diagram(data, views, data.node_names)
-    logs = None if data.standalone else log_panel(data, views, causes)
+    others = [event for event in model.nemesis if event.fault is None]
     return {
         **_assets(),
+        **_findings(data, context),
+        **_availability(verdict.availability, context),
         "name": data.name,
         "standalone": data.standalone,
         "timed": data.timed,
         "line_of": data.line_of,
-        "run": data.model.run,
-        "system": system_name(data.model.run),
+        "run": model.run,
+        "system": system_name(model.run),
         "verdict": verdict,
         "word": word,
         "sentence": sentence,
         "results": formatting.worst_first(verdict.checkers),
         "symbols": formatting.SYMBOLS,
         "replay": data.replay_command,
-        "facts": _facts(data, faults),
+        "facts": _facts(data),
         "missing": data.missing,
+        "modes": modes(verdict),
+        "isolation": isolation_lines(verdict),
+        "faults": model.faults,
+        "notes": [(event.time, note_text(event)) for event in others if event.f in (LOAD, NOTE)],
+        "healings": [event for event in others if event.f not in (LOAD, NOTE) and event.type is not EventType.INVOKE],
+        "colours": colours,
+        "fault_table": verdict.faults,
+        "latencies": verdict.latencies,
+        "end_ns": model.end_ns,
+        "options": documented_options(model.options),
+        "nodes": data.nodes,
+        "node_names": data.node_names,
+        "simulated": recorded_backend(model.run).simulated,
+        "history_json": embed_json(_history(data, context)),
+    }
+
+
+def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
+    """Returns the variables for the anomalies and their causes, and for the messages and logs around them."""
+    verdict, causes = decode_verdict(data.verdict), causes_of(data)
+    views = _with_messages(data, context, describe_anomalies(data, context, causes))
+    groups = group_by_cause(views, causes)
+    messages = _message_diagram(data, views)
+    logs = None if data.standalone else log_panel(data, views, causes)
+    return {
         "causes": causes,
         "anomalies": views,
+        "unlisted": len(verdict.anomalies) - len(views),
         "groups": groups,
         "headline": headline(verdict, groups[0].clearest.number - 1, causes) if groups else None,
         "messages": messages,
         "messages_json": None if messages is None else embed_json(_messages(messages, context, views)),
-        "unlisted": len(verdict.anomalies) - len(views),
-        "modes": modes(verdict),
-        "isolation": isolation_lines(verdict),
-        "faults": faults,
-        "notes": [
-            (event.time, note_text(event)) for event in nemesis if event.f in (LOAD, NOTE) and event.fault is None
-        ],
-        "healings": [
-            event
-            for event in nemesis
-            if event.fault is None and event.type is not EventType.INVOKE and event.f not in (LOAD, NOTE)
-        ],
-        "colours": colours,
-        "fault_table": verdict.faults,
-        "latencies": verdict.latencies,
-        **_availability(verdict.availability, faults, list(colours), data.model.end_ns),
-        "end_ns": data.model.end_ns,
         "logs": logs,
         "logs_json": embed_json(logs),
-        "options": documented_options(mapping(data.model.run.get("options"))),
-        "nodes": data.nodes,
-        "node_names": data.node_names,
-        "simulated": recorded_backend(data.model.run).simulated,
-        "history_json": embed_json(_history(data, context)),
     }
 
 
 def _with_messages(data: RunData, context: DiagramContext, views: Sequence[AnomalyView]) -> Sequence[AnomalyView]:
     """Adds message diagrams to the violations that the simulator detected, which have no operations to draw."""
-    if data.messages is None:
-        return views
-    nodes, listed = data.node_names, decode_verdict(data.verdict).anomalies
-    with suppress(OSError):  # the file was removed in the meantime
-        return [
-            replace(
-                item, drawing=draw_violation(data.messages, nodes, listed[item.number - 1], context) or item.drawing
-            )
-            if item.checker == "simulation" and not item.operations
-            else item
-            for item in views
-        ]
-    return views
+    anomalies = decode_verdict(data.verdict).anomalies
+
+    def with_diagram(view: AnomalyView) -> AnomalyView:
+        if data.messages is None or view.checker != "simulation" or view.operations:
+            return view
+        try:
+            drawing = draw_violation(data.messages, data.node_names, anomalies[view.number - 1], context)
+        except OSError:  # the file was removed in the meantime
+            return view
+        return replace(view, drawing=drawing or view.drawing)
+
+    return [with_diagram(view) for view in views]
 
 
-def _availability(
-    details: Availability, faults: Sequence[Fault], fault_kinds: Sequence[str], end_ns: int
-) -> dict[str, Any]:
+def _availability(details: Availability, context: DiagramContext) -> dict[str, Any]:
     bucket_s = max(details.width_s, 1)
     return {
         "bucket_s": bucket_s,
         "strips": availability_text.strips(details),
-        "fault_spans": availability_text.spans(faults, fault_kinds, end_ns, bucket_s),
+        "fault_spans": availability_text.spans(context.faults, list(context.colours), context.end_ns, bucket_s),
         "normal_rate": details.normal_per_s,
         "recovered": availability_text.by_fault(details),
         "failover": availability_text.failover_text(details),
@@ -237,33 +226,32 @@ def _availability(
     }
 
 
-def _facts(data: RunData, faults: Sequence[Fault]) -> list[tuple[str, str]]:
+def _facts(data: RunData) -> list[tuple[str, str]]:
     """Returns the key figures of the run, counted from the history."""
-    outcomes = [operation.outcome for operation in data.model.operations]
-    counts = {outcome: outcomes.count(outcome) for outcome in (EventType.OK, EventType.FAIL, EventType.INFO)}
-    # The verdict does not count a fault that met no traffic, and the banner shows its figure.
-    counted = data.verdict is not None and data.verdict.faults is not None
-    effective = data.verdict.effective_faults if data.verdict and counted else sum(each.effective for each in faults)
-    run_facts = [
-        (f"{effective:,} of {len(faults):,}", "faults took effect"),
-        (f"{len(mappings(data.model.run.get('nodes'))) or '–'}", "nodes"),
+    model, verdict = data.model, decode_verdict(data.verdict)
+    outcomes = Counter(operation.outcome for operation in model.operations)
+    facts = [
+        (f"{outcomes.total():,}", "operations"),
+        (f"{outcomes[EventType.OK]:,}", "ok"),
+        (f"{outcomes[EventType.FAIL]:,}", "failed"),
+        (f"{outcomes[EventType.INFO]:,}", "indeterminate"),
     ]
-    return [
-        (f"{len(outcomes):,}", "operations"),
-        (f"{counts[EventType.OK]:,}", "ok"),
-        (f"{counts[EventType.FAIL]:,}", "failed"),
-        (f"{counts[EventType.INFO]:,}", "indeterminate"),
-        *(run_facts if not data.standalone or faults else []),
-        *([(f"{data.model.end_ns / 1e9:.1f} s", "of history")] if data.timed else []),
-    ]
+    if model.faults or not data.standalone:
+        # The verdict does not count a fault that met no traffic, and the banner shows its figure.
+        effective = sum(each.effective for each in model.faults) if verdict.faults is None else verdict.effective_faults
+        facts.append((f"{effective:,} of {len(model.faults):,}", "faults took effect"))
+        facts.append((f"{len(mappings(model.run.get('nodes'))) or '–'}", "nodes"))
+    if data.timed:
+        facts.append((f"{model.end_ns / 1e9:.1f} s", "of history"))
+    return facts
 
 
 def _history(data: RunData, context: DiagramContext) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
-    found = decode_verdict(data.verdict).anomalies
-    anomaly_numbers = {
-        index: number for number, anomaly in reversed([*enumerate(found, 1)]) for index in anomaly.operations
-    }
+    verdict = decode_verdict(data.verdict)
+    anomaly_numbers: dict[int, int] = {}
+    for number, anomaly in reversed([*enumerate(verdict.anomalies, 1)]):  # an operation's first anomaly wins
+        anomaly_numbers |= dict.fromkeys(anomaly.operations, number)
     return {
         **columns(data.model.operations),
         "outcomes": OUTCOME_NAMES,
@@ -271,45 +259,47 @@ def _history(data: RunData, context: DiagramContext) -> dict[str, Any]:
         "timed": data.timed,
         "faults": fault_rows(context.faults, context.colours, data.model.end_ns),
         "anomalies": [[index, number] for index, number in anomaly_numbers.items()],
-        "stale": sorted(stale_reads(decode_verdict(data.verdict), data.model)),
-        "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in found],
-        "titles": [anomaly_title(anomaly) for anomaly in found],
+        "stale": sorted(stale_reads(verdict, data.model)),
+        "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in verdict.anomalies],
+        "titles": [anomaly_title(anomaly) for anomaly in verdict.anomalies],
         "nodes": data.node_names,
         "tracks": timeline_tracks.role_tracks(data),
         "versions": timeline_tracks.versions(data.model.nemesis, data.model.end_ns),
         "offsets": timeline_tracks.offsets(data.model),
         "backlog": timeline_tracks.backlog(data),
-        "phases": timeline_tracks.phases(decode_verdict(data.verdict).phases or data.model.phases),
+        "phases": timeline_tracks.phases(verdict.phases or data.model.phases),
         "curve": probability_track(data.curve),
     }
 
 
-def _message_diagram(data: RunData, views: Sequence[AnomalyView], names: Sequence[str]) -> MessageDiagram | None:
+def _message_diagram(data: RunData, views: Sequence[AnomalyView]) -> MessageDiagram | None:
     """Reads the messages around the first anomaly that has operations."""
     if data.messages is None:
         return None
     focus = next((window(item.operations) for item in views if item.operations), None)
     try:
-        return read_messages(data.messages, names, focus)
+        return read_messages(data.messages, data.node_names, focus)
     except OSError:
         return None  # the file was removed in the meantime
 
 
 def _messages(diagram: MessageDiagram, context: DiagramContext, views: Sequence[AnomalyView]) -> dict[str, Any]:
-    interval = diagram.interval
-    operations = [
-        {
-            "from": microseconds(operation.invoke.time),
-            "to": None if (end := response_ns(operation)) is None else microseconds(end),
-            "text": f"process {operation.process}: {formatting.label(operation)}",
-            "key": "" if operation.key is None else plain(operation.key, 40),
-            "index": operation.invoked,
-            "number": f"{item.number}.{position}" if len(views) > 1 else f"{position}",
-        }
-        for item in views[:MAX_DRAWN]
-        for position, operation in enumerate(item.operations[:MAX_OPERATIONS], 1)
-        if operation.invoke.time <= interval.end_ns and (response_ns(operation) or interval.end_ns) >= interval.begin_ns
-    ]
+    """Returns the data for the message diagram, with the anomalies' operations that fall into its interval."""
+    interval, operations = diagram.interval, []
+    for view in views[:MAX_DRAWN]:
+        for position, operation in enumerate(view.operations[:MAX_OPERATIONS], 1):
+            end_ns = response_ns(operation)
+            if operation.invoke.time > interval.end_ns or (end_ns and end_ns < interval.begin_ns):
+                continue
+            row = {
+                "from": microseconds(operation.invoke.time),
+                "to": None if end_ns is None else microseconds(end_ns),
+                "text": f"process {operation.process}: {formatting.label(operation)}",
+                "key": "" if operation.key is None else plain(operation.key, 40),
+                "index": operation.invoked,
+                "number": f"{view.number}.{position}" if len(views) > 1 else f"{position}",
+            }
+            operations.append(row)
     return {**message_columns(diagram), "faults": fault_bars(diagram, context), "operations": operations}
 
 

@@ -19,9 +19,7 @@ from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.failure_curve import Curve
 from raftstorm.results.storage.phase_names import phase_label
-from raftstorm.results.storage.stored_verdict import (
-    Phase,
-)
+from raftstorm.results.storage.stored_verdict import Phase
 from raftstorm.results.storage.untrusted_values import microseconds, plain
 
 MAX_OFFSETS: Final = 4000
@@ -41,24 +39,23 @@ def role_tracks(data: RunData) -> list[dict[str, Any]]:
         for name in data.node_names:
             if name not in grouped:
                 tiers.setdefault(roles.get(name, ""), []).append(name)
-    titled = len(tiers) + len(groups) > 1
-    return [
-        *(
-            _track(f"group: {plain(name, 40)}", sorted(plain(node, 40) for node in own), own)
-            for name, own in groups.items()
-        ),
-        *(_track(f"role: {role}" if titled else "", names, model.node_timelines) for role, names in tiers.items()),
-    ]
+    tracks = []
+    for name, timelines in groups.items():
+        tracks.append(_track(f"group: {plain(name, 40)}", sorted(plain(node, 40) for node in timelines), timelines))
+    for role, names in tiers.items():
+        title = f"role: {role}" if len(tiers) + len(groups) > 1 else ""
+        tracks.append(_track(title, names, model.node_timelines))
+    return tracks
 
 
 def _track(title: str, names: Sequence[str], timelines: Mapping[str, NodeTimeline]) -> dict[str, Any]:
     """`roles` has the rows [position in `names`, start, end, role, term]."""
-    rows = [
-        [names.index(name), microseconds(begin_ns), microseconds(end_ns), plain(role, 20), term and str(term)]
-        for node, timeline in timelines.items()
-        if (name := plain(node, 40)) in names
-        for _, role, term, begin_ns, end_ns in timeline.periods()
-    ]
+    rows = []
+    for node, timeline in timelines.items():
+        if plain(node, 40) in names:
+            lane = names.index(plain(node, 40))
+            for _, role, term, begin_ns, end_ns in timeline.periods():
+                rows.append([lane, microseconds(begin_ns), microseconds(end_ns), plain(role, 20), term and str(term)])
     return {"title": title, "nodes": names, "roles": rows}
 
 
@@ -82,14 +79,12 @@ def offsets(model: RunModel) -> dict[str, dict[str, list[float]]]:
     }
     if not any(abs(offset_ns) >= MIN_OFFSET_NS for series in points.values() for _, offset_ns in series):
         return {}
-    return {
-        node: {
-            "times": [microseconds(time_ns) for time_ns, _ in kept],
-            "values": [round(offset_ns / 1e6, 3) for _, offset_ns in kept],
-        }
-        for node, series in points.items()
-        if (kept := _downsample(series))
-    }
+    curves: dict[str, dict[str, list[float]]] = {}
+    for node, series in points.items():
+        if kept := _downsample(series):
+            values = [round(offset_ns / 1e6, 3) for _, offset_ns in kept]
+            curves[node] = {"times": [microseconds(time_ns) for time_ns, _ in kept], "values": values}
+    return curves
 
 
 def backlog(data: RunData) -> dict[str, Any] | None:
@@ -100,6 +95,7 @@ def backlog(data: RunData) -> dict[str, Any] | None:
     events = [event for op in data.model.operations for event in (op.invoke, op.completion) if event is not None]
     for event in sorted(events, key=lambda event: event.index):
         work.observe(event)
+    # At each time, the requests accepted minus those first seen. Their running sum is the backlog.
     changes = Counter({0: 0, data.model.end_ns: 0})
     changes.update(time_ns for times in work.waiting().values() for time_ns in times)
     changes.update(accepted_ns for accepted_ns, _ in work.latencies_ns)
@@ -110,6 +106,7 @@ def backlog(data: RunData) -> dict[str, Any] | None:
 
 
 def _downsample(points: list[tuple[int, int]]) -> list[tuple[int, int]]:
+    """Keeps the lowest and the highest value of each stretch of a long series of times and values."""
     bucket_size = 2 * len(points) // MAX_OFFSETS
     if bucket_size < 2:
         return points
@@ -129,11 +126,8 @@ def phases(recorded: Iterable[Phase]) -> list[dict[str, Any]]:
     ]
 
 
-# Converts the result of `raftstorm pinpoint` to a timeline track. Times are microseconds since the run began.
-
-
 def probability_track(curve: Curve | None) -> dict[str, Any] | None:
-    """Returns the timeline track of the failure probability, or None if it was not measured."""
+    """Returns the timeline track of the failure probability, if `raftstorm pinpoint` has measured it."""
     if curve is None or not curve.points:
         return None
     step = curve.step

@@ -46,12 +46,15 @@ _VOTES: Final = ("RequestVote", "VoteResponse")
 _ROUTINE: Final = ("Heartbeat", "Forward", "ReadIndex", "RequestPreVote", "PreVote")
 
 
-_Down = tuple[str, int, int | None]
-"""A node, when it crashed, and when it started again."""
-
-
 _OPEN_NS: Final = 2**63
-"""The end time of an interval that has not ended."""
+"""The end time of a leadership that has not ended."""
+
+
+@dataclass
+class _Downtime:
+    node: str
+    crashed_ns: int
+    started_ns: int | None = None
 
 
 @dataclass
@@ -69,9 +72,11 @@ class _Message:
 def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, context: DiagramContext) -> Drawing | None:
     """Draws an anomaly from verdict.json. Returns None if there are no relevant messages. Raises OSError."""
     details = anomaly.details
-    found_ns = context.end_ns if (time := stated_time(anomaly)) is None else time
+    stated_ns = stated_time(anomaly)
+    found_ns = context.end_ns if stated_ns is None else stated_ns
     named = {name for value in details.values() for name in (value, *listing(value)) if isinstance(name, str)}
-    reader = _Reader({*nodes} & named or {*nodes}, plain(details.get("rule") or ""), whole(details.get("term")))
+    offenders = named.intersection(nodes) or set(nodes)
+    reader = _Reader(offenders, plain(details.get("rule") or ""), whole(details.get("term")))
     reader.read(path, found_ns + 500_000)  # the time was rounded to milliseconds
     messages = sorted(reader.votes or reader.others, key=lambda message: message.sent_ns)
     found_ns = max([found_ns, *(message.until_ns or 0 for message in messages)])
@@ -81,12 +86,12 @@ def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, con
 class _Reader:
     """A reader that collects the last messages of the nodes involved in a violation, node downtimes, and leaders."""
 
-    def __init__(self, offender: set[str], rule: str, term: int | None) -> None:
-        self._offenders, self._term = offender, term
+    def __init__(self, offenders: set[str], rule: str, term: int | None) -> None:
+        self._offenders, self._term = offenders, term
         self._elections = _ABOUT_ELECTIONS.search(rule) is not None
         self.votes: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.others: deque[_Message] = deque(maxlen=MAX_MESSAGES)
-        self.downs: list[_Down] = []
+        self.downs: list[_Downtime] = []
         self.leader_spans: list[RolePeriod] = []
 
     def read(self, path: Path, until_ns: int) -> None:
@@ -102,15 +107,13 @@ class _Reader:
                 self._role(time, plain(record.node, 40), record.role, whole(record.term))
             elif event == "crash":
                 self._role(time, plain(record.node, 40), None, None)
-                self.downs.append((plain(record.node, 40), time, None))
+                self.downs.append(_Downtime(plain(record.node, 40), time))
             elif event == "start":
                 self._start(time, plain(record.node, 40))
 
     def _role(self, time: int, node: str, role: Any, term: int | None) -> None:
         """Records a node's role. A leader repeats its role after each commit, which only extends the current span."""
-        last = next(
-            (span for span in reversed(self.leader_spans) if span.node == node and span.end_ns == _OPEN_NS), None
-        )
+        last = next((span for span in self.leader_spans if span.node == node and span.end_ns == _OPEN_NS), None)
         if last is not None and (role, term) != (last.role, last.term):
             self.leader_spans[self.leader_spans.index(last)] = last._replace(end_ns=time)
             last = None
@@ -118,7 +121,9 @@ class _Reader:
             self.leader_spans.append(RolePeriod(node, LEADER, term, time, _OPEN_NS))
 
     def _start(self, time: int, node: str) -> None:
-        self.downs = [(name, at, time if end is None and name == node else end) for name, at, end in self.downs]
+        for down in self.downs:
+            if down.node == node and down.started_ns is None:
+                down.started_ns = time
 
     def _send(self, time: int, record: Record, sent: dict[Any, _Message]) -> None:
         text = plain(record.text or "", 300)
@@ -142,7 +147,7 @@ def _draw(
 ) -> Drawing:
     participants = {name for message in messages for name in (message.sender, message.receiver)}
     shown = [name for name in nodes if name in participants or name == offender][:MAX_NODES]
-    downs = [down for down in reader.downs if down[0] in shown]
+    downs = [down for down in reader.downs if down.node in shown]
     scale = _scale(messages, downs, found_ns)
     while scale.positions[-1] > MAX_WIDTH and len(messages) > MIN_MESSAGES:
         messages = messages[1:]
@@ -153,23 +158,24 @@ def _draw(
     row = TALL_ROW if len(shown) <= FEW_NODES else ROW
     rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}
     picture.rows += [Label(GUTTER - 12, rail + 4, shorten(name, 15)) for name, rail in rails.items()]
-    picture.height = picture.rows_bottom = picture.height + ROW + row * (len(shown) - 1) + 4
+    picture.height = picture.height + ROW + row * (len(shown) - 1) + 4
     for span in reader.leader_spans:
         if span.node in rails and span.end_ns >= scale.begin_ns:
             until = span._replace(end_ns=min(span.end_ns, found_ns))
             picture.leaders.append(leader_bar(until, scale, rails[span.node] - 8))
     for down in downs:
-        if (down[2] or found_ns) >= scale.begin_ns:
-            picture.leaders.append(_down(down, scale, rails[down[0]] - 8, found_ns))
+        if (down.started_ns or found_ns) >= scale.begin_ns:
+            picture.leaders.append(_downtime_bar(down, scale, rails[down.node] - 8, found_ns))
     _draw_messages(picture, [one for one in messages if {one.sender, one.receiver} <= {*rails}], rails, scale)
     picture.found = [Label(scale.at(found_ns), rail, "") for name, rail in rails.items() if name == offender]
     draw_axis(picture, (), scale)
     return picture
 
 
-def _scale(messages: Sequence[_Message], downs: Sequence[_Down], found_ns: int) -> Scale:
-    moments = [found_ns, *(at for _, *both in downs for at in both if at is not None and at >= messages[0].sent_ns)]
-    moments += [at for message in messages for at in (message.sent_ns, message.until_ns) if at is not None]
+def _scale(messages: Sequence[_Message], downs: Sequence[_Downtime], found_ns: int) -> Scale:
+    changes = [time for down in downs for time in (down.crashed_ns, down.started_ns) if time is not None]
+    moments = [found_ns, *(time for time in changes if time >= messages[0].sent_ns)]
+    moments += [time for message in messages for time in (message.sent_ns, message.until_ns) if time is not None]
     return fit(moments, (), GUTTER)
 
 
@@ -178,11 +184,10 @@ def _label(message: _Message) -> str:
     return shorten(message.text.split(",", 1)[0].removesuffix(" True"), 30)
 
 
-def _down(down: _Down, scale: Scale, y: float, found_ns: int) -> Bar:
-    name, begin, end = down
-    x = scale.at(begin)
-    title = f"{name} was down"
-    return Bar(x, y, max(scale.at(end or found_ns) - x, 2.0), 16, "down", "", title, "down", "ok", end is None, -1)
+def _downtime_bar(down: _Downtime, scale: Scale, y: float, found_ns: int) -> Bar:
+    x = scale.at(down.crashed_ns)
+    width = max(scale.at(down.started_ns or found_ns) - x, 2.0)
+    return Bar(x, y, width, 16, "down", "", f"{down.node} was down", "down", "ok", down.started_ns is None, -1)
 
 
 def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mapping[str, float], scale: Scale) -> None:
