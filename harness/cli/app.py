@@ -161,7 +161,10 @@ def main(arguments: list[str] | None = None) -> None:
 def _describe_unknown_option(error: click.NoSuchOption) -> str:
     """Suggests documented names only: click also offers an option's earlier names, which follow the first."""
     parameters = error.ctx.command.params if error.ctx else []
-    earlier = {name for each in parameters for name in [name for name in each.opts if name.startswith("--")][1:]}
+    earlier: list[str] = []
+    for parameter in parameters:
+        long_names = [name for name in parameter.opts if name.startswith("--")]
+        earlier += long_names[1:]
     names = [name for name in error.possibilities or () if name not in earlier]
     return click.NoSuchOption(error.option_name, possibilities=names).format_message()
 

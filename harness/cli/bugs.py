@@ -42,9 +42,7 @@ class _Bugs(click.Group):
 @json_option
 @debug_option
 @click.pass_context
-def bugs(
-    context: click.Context, group: str | None, system: str, node_source: str | None, as_json: bool, debug: bool
-) -> None:
+def bugs(context: click.Context, group: str | None, system: str, node_source: str | None, as_json: bool) -> None:
     """List the deliberate bugs that nodes can be started with (`raftstorm run --bug NAME`), and what they violate.
 
     \b
@@ -64,7 +62,7 @@ def bugs(
 @json_option
 @debug_option
 @click.pass_obj
-def show(catalogue: Mapping[str, Bug], name: str, as_json: bool, debug: bool) -> None:
+def show(catalogue: Mapping[str, Bug], name: str, as_json: bool) -> None:
     """Show one bug: what it does, which invariant it violates, and how to find it."""
     if name not in catalogue:
         raise plugins.unknown("bug", name, sorted(catalogue))

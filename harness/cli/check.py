@@ -24,7 +24,6 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.cli.options import (
     EXIT_CODES,
     Duration,
-    checker_option,
     debug_option,
     json_option,
     results_option,
@@ -70,7 +69,6 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 )
 @click.option(
     "--format",
-    "format_",
     metavar="NAME|FILE.py",
     default=AUTO,
     help=f"auto, {', '.join(READERS)}, or a Python file whose function operations(file) yields the operations.  "
@@ -105,6 +103,7 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 )
 @click.option(
     "--time-limit",
+    "time_limit_s",
     type=Duration(),
     default=TIME_LIMIT_S,
     callback=_positive,
@@ -116,7 +115,12 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
     type=click.IntRange(min=1),
     help="Maximum number of processes that check keys in parallel.  [default: one per CPU for large histories]",
 )
-@checker_option
+@click.option(
+    "--checker",
+    multiple=True,
+    callback=split_names,
+    help="An additional checker to run. Can be repeated or comma-separated.",
+)
 @click.option("--system", metavar="FILE.py", help="The client file of a stored run, to run its model and checks.")
 @click.option(
     "--plugin", metavar="FILE.py:NAME", multiple=True, callback=split_names, help="A plug-in that a stored run used."
@@ -130,16 +134,9 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
 def check(
     path: str,
     more: Sequence[Path],
-    model: str | None,
-    format_: str,
     map_: Sequence[str],
     initial: str | None,
-    expect: str | None,
-    keyed: bool | None,
     nil_reads: str | None,
-    order: str | None,
-    time_limit: float,
-    jobs: int | None,
     checker: list[str] | None,
     system: str | None,
     plugin: list[str] | None,
@@ -148,7 +145,7 @@ def check(
     results: Path,
     verbose: bool,
     as_json: bool,
-    debug: bool,
+    **flags: Any,
 ) -> None:
     """Check a stored run, a history file or one per client, a Jepsen or Maelstrom store, or standard input (-).
 
@@ -159,16 +156,10 @@ def check(
     raftstorm check - --model list-append --json < elle.edn    print the verdict as JSON
     """
     options = CheckOptions(
-        model=model,
-        format=format_,
         map=",".join(map_),
         initial=library.DEFAULT if initial is None else _json(initial),
-        expect=expect,
-        keyed=keyed,
-        order=order,
         ignore_nil_reads=None if nil_reads is None else nil_reads == "nothing",
-        time_limit_s=time_limit,
-        jobs=jobs,
+        **flags,
     )
     with spinner("checking"):
         verdict, history, report_path = _check(path, more, options, results, checker or [], system, plugin or [])
@@ -282,7 +273,6 @@ def export(
     keyed: bool | None,
     out: Path | None,
     results: Path,
-    debug: bool,
 ) -> None:
     """Write a history in the format that Knossos and Elle read. `raftstorm docs checking` describes it."""
     if format_ != EXPORTED:
@@ -307,7 +297,7 @@ def export(
 @click.argument("run", metavar="RUN", default="latest")
 @results_option
 @debug_option
-def report(run: str, results: Path, debug: bool) -> None:
+def report(run: str, results: Path) -> None:
     """Render the report.html of a stored run or search again."""
     from raftstorm.harness.exploring.search_store import ROOT, SETTINGS_FILE, open_search
     from raftstorm.results.views.report import render

@@ -28,7 +28,7 @@ MAX_ROWS: Final = 25
 @results_option
 @json_option
 @debug_option
-def compare(one: str, other: str, results: Path, as_json: bool, debug: bool) -> None:
+def compare(one: str, other: str, results: Path, as_json: bool) -> None:
     """Compare two runs side by side: verdicts, options, versions, latency and recovery.
 
     Identical values are omitted. Metrics that differ by 25 % or more are marked.

@@ -25,7 +25,7 @@ FOLLOW: Final = "--follow"
 @results_option
 @json_option
 @debug_option
-def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool, debug: bool) -> None:
+def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool) -> None:
     """Inject faults into a run in progress, or inspect or stop it.
 
     \b
@@ -45,7 +45,7 @@ def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool, de
         return
     with ControlClient(select_run(results, run)) as client:
         if list(words) == ["status", FOLLOW]:
-            follow(client, as_json)
+            _follow(client, as_json)
         elif list(words) == ["stop"]:
             _stop(client, as_json)
         else:
@@ -61,16 +61,14 @@ def _show(message: dict[str, Any], as_json: bool) -> None:
         echo(message.get("summary") or message["text"])
 
 
-def follow(client: ControlClient, as_json: bool = False) -> dict[str, Any] | None:
-    """Prints events until the run ends. Returns the `end` event if the run reached a verdict."""
-    event = None
+def _follow(client: ControlClient, as_json: bool) -> None:
+    """Prints events until the run ends."""
     client.request(["watch"])
     for event in client.events():
         if as_json:
             echo_json(event)
         else:
             echo(format_event(event))
-    return event if event and event["event"] == "end" else None
 
 
 def format_event(event: dict[str, Any]) -> str:

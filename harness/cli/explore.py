@@ -100,7 +100,6 @@ def explore(
     keep_going: bool,
     resume: Path | None,
     as_json: bool,
-    debug: bool,
     **flags: Any,
 ) -> None:
     """Search for failures in many short runs, each with other workloads, faults and settings.
@@ -120,18 +119,22 @@ def explore(
     require_positive(minutes=minutes, runs=runs, jobs=jobs)
     if workers is not None:
         _reject({"jobs": jobs}, "--workers, which uses every worker thread")
-    store = None
-    if resume is not None:
+    if resume is None:
+        store, is_real = None, _selects_real_nodes(given, from_file=experiment is not None)
+    else:
         _reject(own | {"learn" if learns else "blind": learns}, "--resume, which keeps the original options")
         store = open_search(resume)
-        given = _resumed_options(store, given, from_file=experiment is not None)
+        given, is_real = _resumed_options(store, given, from_file=experiment is not None), store.settings.real
     if learns:
         echo("--learn has no effect: searches always use consecutive seeds.", err=True)
-    if store.settings.real if store else _selects_real_nodes(given, from_file=experiment is not None):
-        session: Session = _real_session(given, store, own, keep_going, jobs, workers)
-    else:
-        session = _simulated_session(given, store, own, keep_going, jobs, workers)
+    create_session = _real_session if is_real else _simulated_session
+    session = create_session(given, store, own, keep_going, jobs, workers)
     session.run(None if minutes is None and runs is not None else 60 * (minutes or DEFAULT_MINUTES), runs)
+    _report(session, as_json)
+
+
+def _report(session: Session, as_json: bool) -> None:
+    """Prints the results of a search, writes its page, and exits."""
     echo("\n".join(session.summary()), err=as_json)
     with suppress(StoreError):  # the verdict stands without its page
         echo(f"report: {write_search_page(session.store, session.to_json().get('warnings', []))}", err=True)
@@ -183,9 +186,8 @@ def _real_session(
         cluster.check_backend(backend, "This search")
     capacity = 2 * (jobs or available_cpus())  # each cluster's run may still be checked while the next one starts
     if not backend.runs_on_workers:  # it has one set of hosts
-        _reject(
-            {"jobs": None if jobs == 1 else jobs}, f"the {backend.name} backend, whose hosts serve one run at a time"
-        )
+        if jobs != 1:
+            _reject({"jobs": jobs}, f"the {backend.name} backend, whose hosts serve one run at a time")
         capacity = 1
     executor = cluster.real_executor() if cluster else ProcessExecutor(capacity)
     if space.plan.backend.has_fixed_addresses:
@@ -206,8 +208,8 @@ def _simulated_session(
     experiment = build_experiment(DEFAULTS, STORED_DEFAULTS if store else {}, given)
     if not experiment.simulated:
         raise BadInput("This search is of the simulator, so it needs --cluster sim.")
-    for key in sorted(NOT_OFFERED & given.keys() - {"simulator-version"}):
-        raise BadInput(f"A search cannot use the option {OPTIONS[key].name!r}.")
+    if refused := NOT_OFFERED.intersection(given) - {"simulator-version"}:
+        raise BadInput(f"A search cannot use the option {OPTIONS[min(refused)].name!r}.")
     check_expected(experiment.expected)
     plan = create_plan(experiment)
     plan.system.check(plan.system_options)

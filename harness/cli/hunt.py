@@ -80,7 +80,6 @@ def hunt(
     fresh: bool,
     results: Path,
     as_json: bool,
-    debug: bool,
     bug: str | None,
     **options: Any,
 ) -> None:

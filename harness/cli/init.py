@@ -18,7 +18,7 @@ from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
-from raftstorm.harness.cli.topology_table import format_topology
+from raftstorm.harness.cli.topology_table import GUESS_ADVICE, format_topology
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
@@ -191,6 +191,7 @@ Fill in system.py, then run:
 
 To test every night on GitHub, copy the recipe. `raftstorm docs nightly` has its settings, and other CI systems:
   mkdir -p .github/workflows && cp {recipe} .github/workflows/nightly.yml"""
+APPLICATION_ADVICE: Final = "Correct any wrong guess in the `services` lines of the TOML files."
 NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints this line if they must be stated"
 COMMENTS: Final = {
     "services": "  # these get faults, and clients call the one with a port",
@@ -216,7 +217,7 @@ APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_
 )
 @click.option("--client", help="A service or a command that is the client, in any language.  [default: a Python class]")
 @debug_option
-def init(compose: tuple[str, ...], services: str, client: str | None, debug: bool) -> None:
+def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
     entries, path = services.replace(",", " ").split(), compose[0]
     overrides = _overrides(path, compose[1:])
@@ -226,20 +227,18 @@ def init(compose: tuple[str, ...], services: str, client: str | None, debug: boo
     is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
     if is_application and not project.selected:
         entries = [*_role_entries(topology), *entries]
-    template = APPLICATION_CLIENT if is_application else CLIENT
+    ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
     if client:
-        template = PROGRAM_CLIENT
-    system = template.format(
-        program=f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}",
-        ports="()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology),
-        operations=APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS,
-    )
+        program = f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
+        operations = APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS
+        system = PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations)
+    else:
+        system = (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports)
     files = {"system.py": system, **_option_files(path, overrides, entries, topology)}
     missing = [name for name in files if not Path(name).exists()]
     if not missing:
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
-    advice = {"advice": "Correct any wrong guess in the `services` lines of the TOML files."} if is_application else {}
-    echo(format_topology(topology, project.others, **advice) + "\n")
+    echo(format_topology(topology, project.others, APPLICATION_ADVICE if is_application else GUESS_ADVICE) + "\n")
     if overrides:
         echo(f"Merged {', '.join(overrides)} into {path}.")
     if client:
@@ -252,7 +251,9 @@ def init(compose: tuple[str, ...], services: str, client: str | None, debug: boo
 
 
 def _overrides(path: str, named: tuple[str, ...]) -> list[str]:
-    """Returns the further files, relative to the first. As with Compose, the usual one counts unless any is named."""
+    """Returns the compose files to merge into the first, relative to it.
+
+    As with Compose itself, the default override file applies only if no other is named."""
     if not named and (usual := default_override(path)):
         return [usual]
     return [os.path.relpath(file, os.path.dirname(path) or ".") for file in named]
@@ -299,9 +300,9 @@ def _ports_line(project: Project, topology: Topology) -> str:
     ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
     if not ports:
         return "()  # fill in, for example (8500,)"
-    # Once it is written down, no other port is tried.
-    choice = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
-    if any(node.connection_guessed for node in topology) or (choice and not project.selected):
+    # A port that is only a guess is left out, because once it is written down, no other port is tried.
+    has_others = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
+    if any(node.connection_guessed for node in topology) or (has_others and not project.selected):
         return f"()  # {ports} is tried first, and then the services' other ports"
     return str(ports)
 

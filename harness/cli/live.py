@@ -44,7 +44,7 @@ USUAL_OPTIONS: Final = ("compose", "system", "param", "workload", "nemesis", "ra
 @click.option("--join", metavar="NAME", help="Connect to the run in progress with this name.")
 @run_options(OPTIONS.keys() - {"runs", "steered", "keep"}, _SHOWN_DEFAULTS)
 @debug_option
-def live(experiment: str | None, join: str | None, debug: bool, **given: Any) -> None:
+def live(experiment: str | None, join: str | None, **given: Any) -> None:
     """Start a cluster, inject faults interactively, and check the history.
 
     \b

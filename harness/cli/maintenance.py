@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from typing import Any
 
 import click
@@ -13,6 +14,7 @@ from raftstorm.harness.backends.docker.image import build
 from raftstorm.harness.backends.selection import installed_backends
 from raftstorm.harness.cli.doctor import can_run, examine
 from raftstorm.harness.cli.options import debug_option, json_option
+from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import given_options, run_options
 from raftstorm.harness.errors import BadInput, CannotRun
 
@@ -28,7 +30,7 @@ def image() -> None:
 @click.option("--base", help="The Debian image to build on.  [default: debian:bookworm-slim, or a bootstrapped one]")
 @click.option("--system", default="raft", show_default=True, help="Include the packages that this system needs.")
 @debug_option
-def build_image(base: str | None, system: str, debug: bool) -> None:
+def build_image(base: str | None, system: str) -> None:
     """Build the node image. Without a registry, it is built on a Debian bootstrapped from packages."""
     packages = plugins.load("system", system).packages
     click.echo(build(lambda line: click.echo(line, err=True), base=base, packages=packages))
@@ -39,7 +41,7 @@ def build_image(base: str | None, system: str, debug: bool) -> None:
 @click.option("--images", is_flag=True, help="Also remove the node images of earlier raftstorm versions.")
 @click.option("--inventory", help="Clean the hosts of this inventory instead of this machine.")
 @debug_option
-def clean(force: bool, images: bool, inventory: str | None, debug: bool) -> None:
+def clean(force: bool, images: bool, inventory: str | None) -> None:
     """Remove the containers, networks, volumes and local processes that killed runs (and --keep) left behind.
 
     With --inventory, remove what they left on those hosts, and nothing on this machine.
@@ -74,7 +76,7 @@ def clean(force: bool, images: bool, inventory: str | None, debug: bool) -> None
 )
 @json_option
 @debug_option
-def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> None:
+def doctor(experiment: str | None, as_json: bool, **flags: Any) -> None:
     """Check that this machine can run tests, or that a system under test works.
 
     With --system or an experiment file, start the cluster, try each operation and each fault once, and report what
@@ -82,13 +84,11 @@ def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> 
     """
     options = given_options(flags)
     if (node_command := options.pop("node-command", None)) is not None:
-        from raftstorm.harness.cli.adapter_doctor import report_conformance
-
         if experiment or options:
             raise BadInput(
                 "doctor --node-command cannot be combined with an experiment file or with options for real clusters."
             )
-        raise click.exceptions.Exit(0 if report_conformance(node_command, as_json=as_json) else EXIT_UNAVAILABLE)
+        raise click.exceptions.Exit(0 if _check_adapter(node_command, as_json=as_json) else EXIT_UNAVAILABLE)
     if experiment or options:
         from raftstorm.harness.cli.system_doctor import check_system
         from raftstorm.harness.run.config.loading import load_file, override
@@ -102,3 +102,19 @@ def doctor(experiment: str | None, as_json: bool, debug: bool, **flags: Any) -> 
         table = [["ok" if row.ok else "MISSING", row.item, row.found, "" if row.ok else row.hint] for row in rows]
         click.echo(tabulate(table, headers=["", "what", "found", "what to do"], maxcolwidths=[None, None, 50, 60]))
     raise click.exceptions.Exit(0 if can_run(rows) else EXIT_UNAVAILABLE)
+
+
+def _check_adapter(command: str, *, as_json: bool) -> bool:
+    """Prints the conformance checks of a Raft library's adapter, and returns True if all of them pass."""
+    from raftstorm.harness.simulation.external.conformance import check_adapter  # slow to import
+
+    checks = []
+    for check in check_adapter(command):
+        checks.append(check)
+        echo(f"{'ok' if check.ok else 'FAILED':7} {check.name:21} {check.detail}", err=as_json)
+    passed = all(check.ok for check in checks)
+    if as_json:
+        echo_json({"ok": passed, "checks": [check._asdict() for check in checks]})
+    elif passed:
+        echo(f"\nNext: raftstorm explore --node-command {shlex.quote(command)}")
+    return passed

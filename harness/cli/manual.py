@@ -30,7 +30,7 @@ API_DIRECTIVE: Final = re.compile(r"^::: (\S+)(?:\n    .*)*", re.MULTILINE)
 @click.command()
 @click.argument("page", required=False)
 @debug_option
-def docs(page: str | None, debug: bool) -> None:
+def docs(page: str | None) -> None:
     """Read a page of the manual; without a name, list the pages and say where the examples are."""
     pages = _pages()
     examples = examples_directory()

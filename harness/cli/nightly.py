@@ -2,12 +2,13 @@
 
 from __future__ import annotations
 
+import subprocess
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, NoReturn
+from typing import TYPE_CHECKING, Any, Final, NoReturn
 
 import click
 
@@ -20,7 +21,6 @@ from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.nightly.config import NightlyConfig, check_budget, read_config, read_settings
-from raftstorm.harness.nightly.notify import notify
 from raftstorm.harness.nightly.plan import PlannedRun, Shard, parse_shard, plan_runs
 from raftstorm.harness.nightly.retention import remove_expired, remove_unfinished
 from raftstorm.harness.nightly.search_record import remove_older_records
@@ -36,6 +36,8 @@ from raftstorm.results.storage.errors import StoreError
 
 if TYPE_CHECKING:
     from raftstorm.harness.execution.batch.dask.executor import DaskCluster
+
+NOTIFY_TIMEOUT_S: Final = 60
 
 
 @click.command()
@@ -84,7 +86,6 @@ def nightly(
     workers: str | None,
     results: Path,
     as_json: bool,
-    debug: bool,
 ) -> None:
     """Run a test matrix within a time budget and compare it with earlier results.
 
@@ -156,6 +157,21 @@ def _report(
     raise click.exceptions.Exit(
         EXIT_INTERRUPTED if interrupted and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
     )
+
+
+def notify(command: str, summary: str) -> str | None:
+    """Runs the command with the summary on stdin. Returns a warning if it fails, which does not affect the verdict."""
+    text = summary.encode()
+    try:
+        process = subprocess.run(command, shell=True, input=text, capture_output=True, timeout=NOTIFY_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        return f"notify: {command!r} timed out after {NOTIFY_TIMEOUT_S} s"
+    except OSError as error:
+        return f"notify: {command!r} could not be started: {error.strerror}"
+    if process.returncode:
+        lines = process.stderr.decode("utf-8", "replace").strip().splitlines()
+        return f"notify: {command!r} exited with code {process.returncode}" + (f": {lines[-1]}" if lines else "")
+    return None
 
 
 def _start(

@@ -36,38 +36,19 @@ class Duration(click.ParamType):  # type: ignore[type-arg]  # not generic in cli
 
 MINUTES: Final = Duration(60)
 
-
-def debug_option(command: Command) -> Command:
-    return click.option("--debug", is_flag=True, help="Show tracebacks.")(command)
-
-
-def json_option(command: Command) -> Command:
-    return click.option("--json", "as_json", is_flag=True, help="Print one JSON value as the last line of stdout.")(
-        command
-    )
-
-
-def verbose_option(command: Command) -> Command:
-    return click.option("--verbose", is_flag=True, help="Print tables of checkers, faults and latencies.")(command)
-
-
-def results_option(command: Command) -> Command:
-    return click.option(
-        "--results",
-        type=click.Path(path_type=Path),
-        default=DEFAULT_ROOT,
-        show_default=True,
-        help="The directory in which runs are stored.",
-    )(command)
-
-
-def checker_option(command: Command) -> Command:
-    return click.option(
-        "--checker",
-        multiple=True,
-        callback=split_names,
-        help="An additional checker to run. Can be repeated or comma-separated.",
-    )(command)
+debug_option: Final = click.option("--debug", is_flag=True, expose_value=False, help="Show tracebacks.")
+"""`app.main` looks for this flag itself, so commands do not receive it."""
+json_option: Final = click.option(
+    "--json", "as_json", is_flag=True, help="Print one JSON value as the last line of stdout."
+)
+verbose_option: Final = click.option("--verbose", is_flag=True, help="Print tables of checkers, faults and latencies.")
+results_option: Final = click.option(
+    "--results",
+    type=click.Path(path_type=Path),
+    default=DEFAULT_ROOT,
+    show_default=True,
+    help="The directory in which runs are stored.",
+)
 
 
 def split_names(context: click.Context, parameter: click.Parameter, given: tuple[str, ...]) -> list[str] | None:

@@ -39,7 +39,7 @@ from raftstorm.results.storage.store import find
 @results_option
 @json_option
 @debug_option
-def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: bool, debug: bool, **flags: Any) -> None:
+def pinpoint(run: str, tries: int, jobs: int | None, results: Path, as_json: bool, **flags: Any) -> None:
     """Find when a simulated run's failure became inevitable.
 
     Replays the run up to about 20 points in time, continues from each with different random choices, and measures how

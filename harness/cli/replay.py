@@ -32,7 +32,7 @@ _OVERRIDES: Final = OPTIONS.keys() - {*_OWN_OPTIONS, "runs", "steered", "unatten
 @verbose_option
 @json_option
 @debug_option
-def replay(reference: str, verbose: bool, as_json: bool, debug: bool, **flags: Any) -> None:
+def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
     """Run a recorded test again, and report whether the same failure came back.
 
     RUN is a run name, a run directory, or a CI artifact (directory, zip or tar). A simulated run is reproduced exactly.

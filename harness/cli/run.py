@@ -31,7 +31,7 @@ USUAL_OPTIONS: Final = (
 @verbose_option
 @json_option
 @debug_option
-def run(experiment: str | None, verbose: bool, as_json: bool, debug: bool, **flags: Any) -> None:
+def run(experiment: str | None, verbose: bool, as_json: bool, **flags: Any) -> None:
     """Start a cluster, inject faults and check the history.
 
     \b
@@ -69,9 +69,7 @@ def _execute_series(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[l
     verdicts: list[dict[str, Any]] = []
     try:
         for folder, verdict in run_series(plan):
-            from raftstorm.results.views.summary import (
-                summary,  # imported late, so that it does not delay the first run
-            )
+            from raftstorm.results.views.summary import summary  # late, so that it does not delay the first run
 
             echo(summary(verdict, folder.report_path, verbose=verbose), err=as_json)
             verdicts.append(verdict)

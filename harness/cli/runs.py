@@ -57,7 +57,7 @@ def _date(context: click.Context, parameter: click.Parameter, given: str | None)
 @results_option
 @json_option
 @debug_option
-def runs(text: tuple[str, ...], results: Path, as_json: bool, debug: bool, **filters: Any) -> None:
+def runs(text: tuple[str, ...], results: Path, as_json: bool, **filters: Any) -> None:
     """List stored runs, newest last.
 
     With TEXT, list only runs that contain all of its words in an anomaly, their name or a comment.

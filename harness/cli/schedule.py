@@ -50,7 +50,7 @@ LEFT_OUT: Final = (
 @results_option
 @debug_option
 def schedule(
-    run: str, operations: bool, roles: bool, out: Path | None, plugin: list[str] | None, results: Path, debug: bool
+    run: str, operations: bool, roles: bool, out: Path | None, plugin: list[str] | None, results: Path
 ) -> None:
     """Export the faults that took effect in a run, with their targets and times, for `raftstorm run --schedule`.
 

@@ -1,4 +1,8 @@
-"""Runs one invocation of `raftstorm explore`, in the simulator or on real nodes, and reports its results."""
+"""Runs one invocation of `raftstorm explore`, in the simulator or on real nodes, and reports its results.
+
+`Session` has the outline of the printed summary and of the JSON object. Its two subclasses run the search, and supply
+the parts that differ.
+"""
 
 from __future__ import annotations
 
@@ -60,19 +64,22 @@ class Session(ABC):
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None: ...
 
     @abstractmethod
-    def _reached(self) -> list[str]: ...
+    def _reached(self) -> list[str]:
+        """Returns phrases that say how much the search has covered."""
 
     @abstractmethod
-    def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]: ...
+    def _failure_summary(self, entries: Sequence[BugEntry]) -> Iterator[str]: ...
 
     @abstractmethod
-    def _to_shrink(self) -> Path | None: ...
+    def _to_shrink(self) -> Path | None:
+        """Returns the stored run that the summary suggests shrinking."""
 
     @abstractmethod
     def _hints(self) -> Iterator[str]: ...
 
     @abstractmethod
-    def _run_command(self, outcome: Outcome) -> str | None: ...
+    def _run_command(self, outcome: Outcome) -> str | None:
+        """Returns the command that repeats one run."""
 
     def run(self, budget_s: float | None, max_runs: int | None) -> None:
         explorer = self.explorer
@@ -89,34 +96,19 @@ class Session(ABC):
                 }
 
     def _first_stored(self, outcomes: Iterable[Outcome]) -> Path | None:
-        return next(filter(None, (self.store.kept_run(self.store.run_name(each)) for each in outcomes)), None)
+        paths = (self.store.kept_run(self.store.run_name(each)) for each in outcomes)
+        return next(filter(None, paths), None)
+
+    def _conclusive_runs(self) -> str:
+        return plural(self.explorer.totals.runs - self.explorer.totals.unknown, "conclusive run")
 
     def _statistics(self) -> list[str]:
         totals = self.explorer.totals
-        kinds = ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items()))
-        return [
-            f"{plural(totals.runs, 'run')} ({len(totals.failures)} invalid, {totals.unknown} unknown)",
-            *self._reached(),
-            plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
-        ]
+        runs = f"{plural(totals.runs, 'run')} ({len(totals.failures)} invalid, {totals.unknown} unknown)"
+        return [runs, *self._reached()]
 
     def summary(self) -> Iterator[str]:
-        totals = self.explorer.totals
-        conclusive = plural(totals.runs - totals.unknown, "conclusive run")
-        if self.verdict is Verdict.VALID:
-            extent = f"VALID, but {plural(totals.unknown, 'run')} unknown" if totals.unknown else "VALID"
-            failures = "unexpected failures" if totals.expected else "failures"
-            yield f"{extent}: no {failures} in {conclusive}"
-        elif self.verdict is Verdict.UNKNOWN:
-            yield self._unknown_summary(f"UNKNOWN: {totals.inconclusive_reason}")
-        else:
-            entries = self._entries()
-            yield f"INVALID: {plural(len(entries), 'failure')}"
-            yield from self._failure_summary(entries, conclusive)
-            if totals.errors:
-                yield f"warning: {totals.inconclusive_reason}"
-        if totals.unknown and self.verdict is not Verdict.UNKNOWN:
-            yield self._unknown_summary(totals.describe_unknown())
+        yield from self._verdict_summary()
         yield from self._hints()
         yield from self._expected_summary()
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
@@ -125,26 +117,42 @@ class Session(ABC):
         if done := self.interrupted:
             units = [unit for unit in ("seconds", "runs") if done[f"of_{unit}"] is not None]
             yield "interrupted: " + " and ".join(f"{done[unit]:.0f} of {done[f'of_{unit}']:g} {unit}" for unit in units)
-        named = [word for name, value in self._named_code().items() for word in (f"--{name}", value)]
-        named += self._job_limit()
-        if first := self._to_shrink():
-            yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(first), *named])}"
-        options = ["--keep-going", *named] if self.explorer.keep_going else named  # a search does not store this flag
-        yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *options])}"
+        flags = self._repeated_flags()
+        if run := self._to_shrink():
+            yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(run), *flags])}"
+        if self.explorer.keep_going:  # a search does not store this flag
+            flags.insert(0, "--keep-going")
+        yield f"resume: {shlex.join(['raftstorm', 'explore', '--resume', str(self.store.folder), *flags])}"
 
-    def _job_limit(self) -> list[str]:
-        return []
+    def _verdict_summary(self) -> Iterator[str]:
+        totals = self.explorer.totals
+        if self.verdict is Verdict.UNKNOWN:
+            yield self._with_example_of_unknown(f"UNKNOWN: {totals.inconclusive_reason}")
+            return
+        if self.verdict is Verdict.VALID:
+            verdict = f"VALID, but {plural(totals.unknown, 'run')} unknown" if totals.unknown else "VALID"
+            failures = "unexpected failures" if totals.expected else "failures"
+            yield f"{verdict}: no {failures} in {self._conclusive_runs()}"
+        else:
+            entries = self._entries()
+            yield f"INVALID: {plural(len(entries), 'failure')}"
+            yield from self._failure_summary(entries)
+            if totals.errors:
+                yield f"warning: {totals.inconclusive_reason}"
+        if totals.unknown:
+            yield self._with_example_of_unknown(totals.describe_unknown())
+
+    def _repeated_flags(self) -> list[str]:
+        """Returns the flags that further commands need. None takes code or hosts from a stored file."""
+        options = explicit_options(self.store.settings.options)
+        return [word for name, value in options.items() for word in (f"--{name}", value)]
 
     def _entries(self) -> list[BugEntry]:
         totals = self.explorer.totals
         return bug_entries(self.store, totals.failures, totals.runs, save=True)
 
-    def _unknown_summary(self, text: str) -> str:
+    def _with_example_of_unknown(self, text: str) -> str:
         return text
-
-    def _named_code(self) -> Mapping[str, str]:
-        """The options that name code or hosts, which no command takes from a stored file."""
-        return explicit_options(self.store.settings.options)
 
     def _expected(self) -> Iterator[ExpectedCount]:
         return count_expected(self.experiment.expected, self.explorer.totals.expected, self.experiment.system)
@@ -172,30 +180,32 @@ class Session(ABC):
             "interrupted": self.interrupted,
             "faults": dict(sorted(totals.faults.items())),
             "bugs": [entry.to_json(self.store) for entry in self._entries()],
-            "findings": [
-                {
-                    "seed": outcome.seed,
-                    "fork": outcome.fork,
-                    "digest": outcome.digest,
-                    "anomalies": msgspec.to_builtins(outcome.findings),
-                    "run": str(path) if (path := self._first_stored([outcome])) else None,
-                    "command": self._run_command(outcome),
-                }
-                for outcome in totals.failures
-            ],
-            "expected": [
-                {
-                    "pattern": count.pattern,
-                    "runs": len(count.outcomes),
-                    "seeds": [outcome.seed for outcome in count.outcomes],
-                    "run": str(path) if (path := self._first_stored(count.outcomes)) else None,
-                    "command": self._run_command(count.outcomes[0]) if count.outcomes else None,
-                    "circumstances": {each: len(runs) for each, runs in count.by_circumstance().items() if each},
-                    "failures": [failure._asdict() for failure in count.failures],
-                }
-                for count in self._expected()
-            ],
+            "findings": [self._failure_json(outcome) for outcome in totals.failures],
+            "expected": [self._expected_json(count) for count in self._expected()],
             "troubles": [{"seed": outcome.seed, "trouble": outcome.error} for outcome in totals.errors],
+        }
+
+    def _failure_json(self, outcome: Outcome) -> dict[str, Any]:
+        path = self._first_stored([outcome])
+        return {
+            "seed": outcome.seed,
+            "fork": outcome.fork,
+            "digest": outcome.digest,
+            "anomalies": msgspec.to_builtins(outcome.findings),
+            "run": str(path) if path else None,
+            "command": self._run_command(outcome),
+        }
+
+    def _expected_json(self, count: ExpectedCount) -> dict[str, Any]:
+        path = self._first_stored(count.outcomes)
+        return {
+            "pattern": count.pattern,
+            "runs": len(count.outcomes),
+            "seeds": [outcome.seed for outcome in count.outcomes],
+            "run": str(path) if path else None,
+            "command": self._run_command(count.outcomes[0]) if count.outcomes else None,
+            "circumstances": {each: len(runs) for each, runs in count.by_circumstance().items() if each},
+            "failures": [failure._asdict() for failure in count.failures],
         }
 
 
@@ -213,10 +223,10 @@ class SimulatedSession(Session):
             for trial, outcome in explorer.explore(trial_runner(self.executor), progress, max_runs):
                 self._store_failure(trial, outcome, progress)
 
-    def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]:
+    def _failure_summary(self, entries: Sequence[BugEntry]) -> Iterator[str]:
         for entry in entries:
             first = next(each for each in self.explorer.totals.failures if each.seed == entry.seeds[0])
-            yield f"  {entry.group.title}, in {len(entry.seeds)} of {conclusive}: {entry.group.brief}"
+            yield f"  {entry.group.title}, in {len(entry.seeds)} of {self._conclusive_runs()}: {entry.group.brief}"
             yield f"    {entry.command(self.store) or self._run_command(first)}"
 
     def _to_shrink(self) -> Path | None:
@@ -235,10 +245,12 @@ class SimulatedSession(Session):
 
     def _reached(self) -> list[str]:
         totals = self.explorer.totals
+        kinds = ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items()))
         return [
             f"{totals.virtual_s / 3600:.2f} virtual hours",
             plural(len(totals.states), "distinct state"),
             f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} window interruptions",
+            plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
         ]
 
     def _hints(self) -> Iterator[str]:
@@ -293,13 +305,10 @@ class RealSession(Session):
                 raise
             self.explorer.journal_error = str(error)
 
-    def _statistics(self) -> list[str]:
-        return super()._statistics()[:-1]  # the page counts the faults
-
     def _reached(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts()
 
-    def _failure_summary(self, entries: Sequence[BugEntry], conclusive: str) -> Iterator[str]:
+    def _failure_summary(self, entries: Sequence[BugEntry]) -> Iterator[str]:
         for entry in entries:
             yield from entry.lines(self.store)
         yield from (f"to pass over {entry.number}: {entry.expected_flags}" for entry in entries)
@@ -307,14 +316,16 @@ class RealSession(Session):
     def _hints(self) -> Iterator[str]:
         if avoided := avoided_in(self.explorer.totals.real):
             yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
-        if self.verdict is not Verdict.INVALID and (coverage := add_up(self.explorer.totals.real).coverage()):
+        if self.verdict is Verdict.INVALID:
+            return
+        if coverage := add_up(self.explorer.totals.real).coverage():
             yield f"tried: {coverage}"
             yield from (f"  {plain(line)}" for line in service_coverage(self.explorer.totals.real, self.space))
         if texts := self._warnings():
             more = f" The report has {len(texts) - 1} more." if len(texts) > 1 else ""
             yield f"warning: {texts[0]}{more}"
 
-    def _unknown_summary(self, text: str) -> str:
+    def _with_example_of_unknown(self, text: str) -> str:
         path = self._first_stored(self.explorer.totals.undecided)
         return f"{text}; see {path}" if path else text
 
@@ -337,9 +348,9 @@ class RealSession(Session):
         where = f" ({path})" if path else ""
         return f"{when}in {plural(len(outcomes), 'run')}{where}"
 
-    def _job_limit(self) -> list[str]:
-        """The number of clusters decides how busy the machine gets, so further commands keep the user's limit."""
-        return [] if self.jobs is None else ["--jobs", str(self.jobs)]
+    def _repeated_flags(self) -> list[str]:
+        # The number of clusters decides how busy the machine gets, so further commands keep the user's limit.
+        return super()._repeated_flags() + ([] if self.jobs is None else ["--jobs", str(self.jobs)])
 
     def _warnings(self) -> list[str]:
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]

@@ -41,9 +41,7 @@ PROGRESS_THRESHOLD: Final = 200
     "--nights", type=click.Path(path_type=Path), help="The nightly results directory.  [default: next to the runs]"
 )
 @debug_option
-def serve(
-    host: str, port: int, names: tuple[str, ...], token: str | None, results: Path, nights: Path | None, debug: bool
-) -> None:
+def serve(host: str, port: int, names: tuple[str, ...], token: str | None, results: Path, nights: Path | None) -> None:
     """Browse, search, compare and comment on runs and nightly results."""
     from raftstorm.harness.serve.run_store import RunStore
     from raftstorm.harness.serve.server import listen

@@ -80,7 +80,6 @@ def shrink(
     name: str | None,
     results: Path,
     as_json: bool,
-    debug: bool,
     **flags: Any,
 ) -> None:
     """Minimize a failing run.
@@ -99,10 +98,14 @@ def shrink(
     if stored.get("options") and stored.get("simulation") is None:
         main_failure(source)  # refuse a run without a failure before asking for its options
     plan = load_plan(source, given_options({**flags, "node_command": node_command}))
-    if not plan.backend.simulated:
-        name = name or _unused_name(results, f"{source.name}-small")
-        shrink_real(source, plan, results, name, minutes, as_json, jobs)
-        return
+    shrink_run = shrink_simulated if plan.backend.simulated else shrink_real
+    shrink_run(source, plan, results, name, minutes, as_json, jobs)
+
+
+def shrink_simulated(
+    source: RunFolder, plan: Plan, results: Path, name: str | None, minutes: float, as_json: bool, jobs: int | None
+) -> None:
+    """Shrinks the simulation `source`, which `plan` repeats, into a new run."""
     node_loader.check(plan.experiment)
     with node_loader.use_node_source(plan.experiment):
         with show_progress("simulating", minutes * 60) as progress, local_executor(jobs) as executor:
@@ -127,13 +130,13 @@ def shrink(
             attempts = plural(shrinker.totals.runs, "attempt")
             why = f"cannot be shrunk: replaying it from a schedule did not reproduce the failure in {attempts}"
             _exit_not_reproduced(source, why, shrinker.caveat, as_json)
-        folder = create(results, name or _unused_name(results, f"{source.name}-small"))
+        folder = create(results, name or _default_name(source, results))
         verdict = _store(scenario, source, folder)
-    _report(source, folder, verdict, original, shrinker, scenario, as_json)
+    _report_simulated(source, folder, verdict, original, shrinker, scenario, as_json)
 
 
-def _exit_not_reproduced(source: RunFolder, attempts: str, caveat: str | None, as_json: bool) -> NoReturn:
-    reason = f"{source.name} {attempts}" + (f"; {caveat}." if caveat else ".")
+def _exit_not_reproduced(source: RunFolder, why: str, caveat: str | None, as_json: bool) -> NoReturn:
+    reason = f"{source.name} {why}" + (f"; {caveat}." if caveat else ".")
     echo(reason, err=True)
     if as_json:
         echo_json({"verdict": "unknown", "source": str(source.path), "reason": reason})
@@ -160,12 +163,12 @@ def _store(scenario: Scenario, source: RunFolder, folder: RunFolder) -> dict[str
     return check_run(folder)
 
 
-def _unused_name(results: Path, base: str) -> str:
-    names = (base if number == 1 else f"{base}-{number}" for number in count(1))
+def _default_name(source: RunFolder, results: Path) -> str:
+    names = (f"{source.name}-small" if number == 1 else f"{source.name}-small-{number}" for number in count(1))
     return next(name for name in names if not (results / name).exists())
 
 
-def _report(
+def _report_simulated(
     source: RunFolder,
     folder: RunFolder,
     verdict: dict[str, Any],
@@ -204,16 +207,17 @@ def _report(
 
 
 def shrink_real(
-    source: RunFolder, replay: Plan, results: Path, name: str, minutes: float, as_json: bool, jobs: int | None = None
+    source: RunFolder, replay: Plan, results: Path, name: str | None, minutes: float, as_json: bool, jobs: int | None
 ) -> None:
-    """Shrinks `source`, which `replay` repeats, into a new run."""
+    """Shrinks `source`, a run on real nodes that `replay` repeats, into a new run."""
     failure = main_failure(source)
     recording = read_recording(source, replay, failure)
     script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(script, round(recording.length_s, 1), recording.final_restart)
     experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
     options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
-    template, folder = RealTrial(experiment, options, 0, {}, Script()), create(results, name)
+    template = RealTrial(experiment, options, 0, {}, Script())
+    folder = create(results, name or _default_name(source, results))
     if experiment.inventory or replay.backend.has_fixed_addresses:  # there is room for one cluster
         jobs = 1
     with (
@@ -231,19 +235,19 @@ def shrink_real(
             keep_as_test(folder, shrunk.example, shrunk.rate, shrinker.caveat)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
     if shrunk is None:
-        could_not_run = bool(shrinker.errors) and len(shrinker.errors) == len(shrinker.trials)
-        if not (could_not_run and any((folder.path / TRIALS).glob("*/nodes/*"))):  # the logs may say why
-            folder.discard()
-        if could_not_run:
+        if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
+            if not any((folder.path / TRIALS).glob("*/nodes/*")):  # any logs are kept, since they may say why
+                folder.discard()
             raise CannotRun(shrinker.errors[-1])
+        folder.discard()
         _exit_not_reproduced(source, f"was not shrunk: {shrinker.attempts}", shrinker.caveat, as_json)
     shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
-    echo("\n".join(_summary(before, shrunk, shrinker, folder)), err=as_json)
+    echo("\n".join(_real_summary(before, shrunk, shrinker, folder)), err=as_json)
     if as_json:
-        echo_json(_as_json(source, before, shrunk, shrinker, folder, verdict))
+        echo_json(_real_json(source, before, shrunk, shrinker, folder, verdict))
 
 
-def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> Iterator[str]:
+def _real_summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> Iterator[str]:
     yield str(before)
     yield f"  -> {shrunk.schedule}, in {plural(len(shrinker.trials), 'run')}"
     script = shrunk.schedule.script
@@ -270,7 +274,7 @@ def _summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: R
     yield f"  {folder.run()['command']}"
 
 
-def _as_json(
+def _real_json(
     source: RunFolder,
     before: Schedule,
     shrunk: Shrunk,

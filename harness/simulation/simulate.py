@@ -24,7 +24,7 @@ from raftstorm.checkers.raft_invariants import APPLICATION, INVARIANTS, describe
 from raftstorm.harness.errors import CannotRun, HealFailed, RaftstormError
 from raftstorm.harness.nemesis.commands import kinds_for
 from raftstorm.harness.nemesis.trigger import is_triggered
-from raftstorm.harness.run.checking.missing_files import Finding
+from raftstorm.harness.run.checking.missing_files import SimulatorViolation
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.coordinator import (
@@ -78,7 +78,7 @@ class Simulated:
     traces: dict[str, list[bytes]] = field(default_factory=dict)
     logs: dict[str, list[str]] = field(default_factory=dict)
     phases: list[dict[str, Any]] = field(default_factory=list)
-    findings: list[Finding] = field(default_factory=list)
+    findings: list[SimulatorViolation] = field(default_factory=list)
     drawn: dict[str, Any] = field(default_factory=dict)
     """The randomly chosen node and disk settings, for display."""
     implementation: str = ""
@@ -161,7 +161,7 @@ class Simulation:
         )
         self.cluster.safety.notice = lambda found: self._find("promise", found.rule, found.text, **found.details)
         self.cluster.safety.tolerate = self._tolerate
-        self._delaying: list[Finding] = []
+        self._delaying: list[SimulatorViolation] = []
         """The findings after which the final checks would prove nothing."""
         if observer is not None:
             observer.attach(self.cluster)
@@ -322,7 +322,7 @@ class Simulation:
     def _find(self, kind: str, rule: str, text: str, **details: Any) -> None:
         if self.outcome.phases and self.outcome.phases[-1]["name"] == PROBING:
             text = f"during the final checks, {text}"  # its faults and requests are not in the history
-        finding = Finding(kind, text, self._world.now(), rule, details)
+        finding = SimulatorViolation(kind, text, self._world.now(), rule, details)
         self.outcome.findings.append(finding)
         if may_delay(rule) or not self._is_expected(kind, rule, text):
             self._delaying.append(finding)

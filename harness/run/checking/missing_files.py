@@ -58,7 +58,7 @@ class NodeMetadata(msgspec.Struct):
     role: str = "server"
 
 
-class Finding(msgspec.Struct, frozen=True):
+class SimulatorViolation(msgspec.Struct, frozen=True):
     """An invariant violation that the simulator observed.
 
     `kind` is "safety", "promise", "liveness" or "quiescence". `rule` is the invariant's stable id, empty in the
@@ -75,7 +75,7 @@ class Finding(msgspec.Struct, frozen=True):
 class SimulationMetadata(msgspec.Struct):
     """The fields of `simulation` in run.json that checking needs."""
 
-    findings: list[Finding]
+    findings: list[SimulatorViolation]
     steps: int = 0
     asked: dict[str, Any] = {}
     """The options before swarm testing chose among them."""

@@ -81,14 +81,14 @@ def test_the_cases_cover_every_option_format_and_model() -> None:
     assert {read(write(calls_of(model)).encode())[1] for model in CASES for write in writers(model)} == READERS.keys()
     by_matrix = {
         "model",
-        "format_",
+        "format",
         "map_",
         "initial",
         "expect",
         "keyed",
         "nil_reads",
         "order",
-        "time_limit",
+        "time_limit_s",
         "jobs",
         "checker",
     }

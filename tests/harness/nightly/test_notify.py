@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.nightly.notify import notify
+from raftstorm.harness.cli.nightly import notify
 
 pytestmark = pytest.mark.processes
 
