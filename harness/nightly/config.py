@@ -6,11 +6,11 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Mapping, Sequence, Set
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
-from functools import partial
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec.structs import replace as replace_fields
@@ -37,8 +37,6 @@ from raftstorm.results.analysis.expected_patterns import misspelling, split_patt
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.reproductions import Expectation
 from raftstorm.results.storage.untrusted_values import plain
-
-T = TypeVar("T")
 
 CANARY: Final = "canary"
 CANARY_RUNS: Final = 50
@@ -139,26 +137,30 @@ def read_config(
     """
     file = read_toml("The nightly configuration", path)
     folder = Path(path).parent if folder is None else folder
-    settings = _with_location(file, "", 0, lambda: _read_settings(file.content))
+    settings = _read_settings(file)
     tables = file.tables("cell")
     if not tables:
         raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
-    cells, names, skipped = [*_read_canary(file, folder)], list[str](), {}
+    cells = _read_canary(file, folder)
+    names: list[str] = []
+    skipped: dict[str, str] = {}
     requirements = Requirements(folder)
     for number, table in enumerate(tables):
-        name, options, own = _with_location(file, "[[cell]]", number, partial(_read_table, table, {CANARY, *names}))
-        names.append(name)
-        if prefixes and not any(name.startswith(each) or each.startswith(f"{name}/") for each in prefixes):
-            continue
-        if reason := requirements.unmet(own.requires):
-            skipped[name] = reason
-        else:
-            cells += _with_location(file, "[[cell]]", number, partial(_expand, name, options, own, folder, settings))
+        with _errors_at(file, "[[cell]]", number):
+            name, options, own = _read_table(table, {CANARY, *names})
+            names.append(name)
+            if prefixes and not any(name.startswith(each) or each.startswith(f"{name}/") for each in prefixes):
+                continue
+            if reason := requirements.unmet(own.requires):
+                skipped[name] = reason
+            else:
+                cells += _expand(name, options, own, folder, settings)
     cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
         selected = {name for prefix in prefixes for name in _select(file, prefix, cells, names, skipped)}
         cells = [cell for cell in cells if cell.canary or cell.name in selected]
-    _with_location(file, "", 0, lambda: check_budget(cells, settings.budget_s))
+    with _errors_at(file):
+        check_budget(cells, settings.budget_s)
     return NightlyConfig(path, file.text, settings, tuple(cells), skipped)
 
 
@@ -178,23 +180,27 @@ def _select(
 def read_settings(path: str) -> NightlyConfig:
     """Reads a configuration without loading its cells. Raises BadInput."""
     file = read_toml("The nightly configuration", path)
-    return NightlyConfig(path, file.text, _with_location(file, "", 0, lambda: _read_settings(file.content)), ())
+    return NightlyConfig(path, file.text, _read_settings(file), ())
 
 
 def check_budget(cells: Sequence[Cell], budget_s: float | None) -> None:
     """Raises BadInput if some cell cannot complete a single run within the budget."""
     longest = max(cells, key=lambda cell: min_duration_s(cell.experiment), default=None)
-    if longest and budget_s is not None and budget_s < (needed_s := min_duration_s(longest.experiment)):
+    if longest is None or budget_s is None:
+        return
+    needed_s = min_duration_s(longest.experiment)
+    if budget_s < needed_s:
         raise BadInput(
             f"a 'budget' of {durations.format_duration(budget_s)} is too short for one run of {longest.name}, "
             f"which takes at least {durations.format_duration(needed_s)}"
         )
 
 
-def _read_settings(content: Mapping[str, Any]) -> Settings:
-    given = {name: value for name, value in content.items() if name not in ("cell", CANARY)}
-    check_names(given, [*SETTINGS, "cell", CANARY], "the top level")
-    return msgspec.convert(given, Settings)
+def _read_settings(file: TomlFile) -> Settings:
+    given = {name: value for name, value in file.content.items() if name not in ("cell", CANARY)}
+    with _errors_at(file):
+        check_names(given, [*SETTINGS, "cell", CANARY], "the top level")
+        return msgspec.convert(given, Settings)
 
 
 def _cell_options(
@@ -221,15 +227,10 @@ def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, di
 
 
 def _expand(name: str, options: Mapping[str, Any], own: CellSettings, folder: Path, settings: Settings) -> list[Cell]:
+    """Returns the cells of one table."""
     patterns = [*filter(None, (own.expected, *own.tolerated))]
     if own.experiment is not None:
-        inherited = load_file(str(folder.absolute() / own.experiment))
-        # A list in an experiment means all of its items at once, and in a cell one at a time.
-        inherited |= {name: [inherited[name]] for name in MATRIX_OPTIONS if name in inherited}
-        if isinstance(options.get(PARAM), Mapping):
-            settings_by_name = dict(each.partition("=")[::2] for each in inherited.pop(PARAM, ()))
-            options = {**options, PARAM: settings_by_name | options[PARAM]}
-        options = override(inherited, options)
+        options = _inherit(load_file(str(folder.absolute() / own.experiment)), options)
     options = {**options, "expected": [*patterns, *settings.expected]}
     build = locate_build(own.build, options, folder) if own.build else None
     server = options.pop("server", None) if build else None  # it does not exist yet
@@ -244,33 +245,42 @@ def _expand(name: str, options: Mapping[str, Any], own: CellSettings, folder: Pa
     ]
     # Earlier releases accepted any top-level name, so for those the summary makes the suggestion.
     patterns += [pattern for pattern in settings.expected if split_pattern(pattern)[1] is not None]
-    if cells[0].experiment.simulated and (error := next(filter(None, map(misspelling, patterns)), None)):
-        raise BadInput(error)
+    if cells[0].experiment.simulated:
+        for pattern in patterns:
+            if error := misspelling(pattern):
+                raise BadInput(error)
     return cells
 
 
-def _read_canary(file: TomlFile, folder: Path) -> Iterator[Cell]:
-    """Yields the canary's cells.
+def _inherit(experiment: dict[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the options of an experiment file, overridden by those of a table."""
+    # A list in an experiment means all of its items at once, and in a cell one at a time.
+    experiment |= {key: [experiment[key]] for key in MATRIX_OPTIONS if key in experiment}
+    if isinstance(options.get(PARAM), Mapping):
+        parameters = dict(each.partition("=")[::2] for each in experiment.pop(PARAM, ()))
+        options = {**options, PARAM: parameters | options[PARAM]}
+    return override(experiment, options)
 
-    They default to the simulator, which is the cheapest backend and can find every bug."""
+
+def _read_canary(file: TomlFile, folder: Path) -> list[Cell]:
+    """Returns the canary's cells. They default to the simulator, which is cheapest and can find every bug."""
     table = file.content.get(CANARY)
     if table is None:
-        return
-
-    def read() -> list[Cell]:
+        return []
+    with _errors_at(file, f"[{CANARY}]"):
         if not isinstance(table, dict) or "bug" not in table:
             raise BadInput("the canary needs a 'bug' to detect: `raftstorm bugs` lists them")
         options = {"cluster": "sim", **_cell_options(table, "the canary", left_out="name")}
         runs = CANARY_RUNS if is_simulator(options["cluster"]) else REAL_CANARY_RUNS
         return [*expand_cells(CANARY, options, folder, runs, canary=True)]
 
-    yield from _with_location(file, f"[{CANARY}]", 0, read)
 
-
-def _with_location(file: TomlFile, header: str, number: int, read: Callable[[], T]) -> T:
-    """Calls `read`, adding the table and line number to any validation error."""
+@contextmanager
+def _errors_at(file: TomlFile, header: str = "", number: int = 0) -> Iterator[None]:
+    """Adds the table and line number to any validation error. Without a header, that is the top level."""
     try:
-        return read()
+        yield
+        return
     except msgspec.ValidationError as error:
         reason = describe_validation_error(error).split(" - at ")[0]
     except BadInput as error:

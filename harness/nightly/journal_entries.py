@@ -58,30 +58,32 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
         reasons += [error] if error else [f"{each['checker']}: {each['reason']}" for each in unknown]
     metadata, stored = {"options": {"system": run.tested.system}}, decode_verdict(verdict)
     groups = failure_groups(metadata, stored)
-    after = [
-        (symptom, narrowest(circumstances_of(stored.anomalies[position])))
-        for position, symptom in signatures(metadata, stored).items()
-        if any(group.primary == symptom for group in groups)
-    ]
+    circumstances = []
+    for position, symptom in signatures(metadata, stored).items():
+        circumstance = narrowest(circumstances_of(stored.anomalies[position]))
+        if circumstance and any(group.primary == symptom for group in groups):
+            circumstances.append((symptom, circumstance))
     entry = msgspec.structs.replace(
         _entry(run, outcome, *reasons),
         failures=flatten_groups(_as_one_bug(groups, run.schedule) if run.schedule else groups),
-        circumstances=tuple(dict.fromkeys(each for each in after if each[1])),
+        circumstances=tuple(dict.fromkeys(circumstances)),
         figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     return separate_expected(entry, run.expectation)
 
 
-def _as_one_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> list[FailureGroup]:
-    """A search has established which symptoms of its schedule are one bug. They keep the name that it gave them."""
-    failure, unexpected = schedule.group.primary, [group for group in groups if not group.primary.pattern]
-    symptoms = {schedule.failure.symptom, *schedule.produced} if failure.trigger else set()
-    own = [group for group in unexpected if group.primary.symptom in symptoms]
+def _as_one_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> Sequence[FailureGroup]:
+    """Replaces the symptoms that a search has attributed to one bug with that bug, under the search's name for it."""
+    bug = schedule.group.primary
+    if not bug.trigger:  # the schedule is not from a search
+        return groups
+    symptoms = {schedule.failure.symptom, *schedule.produced}
+    own = [group for group in groups if not group.primary.pattern and group.primary.symptom in symptoms]
     if not own:
-        return [*groups]
-    own.sort(key=lambda group: not group.primary.has_name_of(failure))
-    named = FailureGroup((msgspec.structs.replace(own[0].evidence[0], failure=failure),))
+        return groups
+    example = next((group for group in own if group.primary.has_name_of(bug)), own[0])
+    named = FailureGroup((msgspec.structs.replace(example.evidence[0], failure=bug),))
     return [named, *(group for group in groups if group not in own)]
 
 
@@ -107,7 +109,8 @@ def source_error_entry(run: PlannedRun) -> JournalEntry:
     assert run.source_error is not None
     if run.tested.build is None:
         return build_failure_entry(run, run.source_error)
-    tail = plain(" / ".join(filter(None, run.source_error[-MAX_REASON_LENGTH // 2 :].splitlines()[-5:])), 600)
+    last_lines = run.source_error[-MAX_REASON_LENGTH // 2 :].splitlines()[-5:]
+    tail = plain(" / ".join(filter(None, last_lines)), 600)
     entry = build_failure_entry(run, f"`{run.tested.build}` failed: {tail}", START_FAILURES["build"])
     return msgspec.structs.replace(entry, command=run.tested.build)
 
@@ -138,5 +141,7 @@ def _classify(verdict: Mapping[str, Any], starved: bool, error: str) -> Outcome:
         case Verdict.INVALID:
             only_timing = all(anomaly.get("checker") == AVAILABILITY for anomaly in verdict["anomalies"])
             return Outcome.STARVED if starved and only_timing else Outcome.INVALID
+        case _ if starved:
+            return Outcome.STARVED
         case _:
-            return Outcome.STARVED if starved else Outcome.HARNESS if error else Outcome.UNKNOWN
+            return Outcome.HARNESS if error else Outcome.UNKNOWN

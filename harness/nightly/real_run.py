@@ -146,7 +146,7 @@ def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.O
     """A search that found something counts as the runs that it kept, which move to the planned directory."""
     try:
         if child.exit_code not in VERDICT_EXIT_CODES:  # its only run may show why the servers do not start
-            for file in sorted(_search_folder(run).glob("**/run.json"))[:1]:
+            if file := min(_search_folder(run).glob("**/run.json"), default=None):
                 file.parent.rename(run.folder)
             return [_read_entry(run, child)]
         search = msgspec.json.decode(child.last_output, type=dict[str, Any])
@@ -211,7 +211,8 @@ def _abort(process: subprocess.Popen[bytes]) -> None:
 def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
     if child.exit_code not in VERDICT_EXIT_CODES:
         reason = child.last_error or f"exited with code {child.exit_code} and no message"
-        if (number := -(child.exit_code or 0)) > 0:  # its last line is then only a progress message
+        if child.exit_code is not None and child.exit_code < 0:  # its last line is then only a progress message
+            number = -child.exit_code
             reason = f"the raftstorm process was terminated by signal {number} ({signal.strsignal(number)})"
         return _start_failure_entry(run, child) or error_entry(run, reason)
     try:

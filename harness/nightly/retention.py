@@ -36,11 +36,10 @@ def remove_expired(folders: Sequence[Path], retention: Retention, now: datetime 
         with suppress(OSError, StoreError):  # an unreadable result is left alone
             entries = read_entries(folder / JOURNAL, JournalEntry)
             expired = {Path(entry.run).name for entry in entries if entry.run and _has_expired(entry, retention, now)}
-            for path in (
-                path for name in (RUNS, shrinking.FOLDER, artifacts.FOLDER) for path in (folder / name).glob("*")
-            ):
-                if path.name in expired:
-                    shutil.rmtree(path, ignore_errors=True)
+            for name in (RUNS, shrinking.FOLDER, artifacts.FOLDER):
+                for path in (folder / name).glob("*"):
+                    if path.name in expired:
+                        shutil.rmtree(path, ignore_errors=True)
 
 
 def _has_expired(entry: JournalEntry, retention: Retention, now: datetime) -> bool:

@@ -106,12 +106,10 @@ class Scheduler:
                 seconds = min(run.search.seconds, self._progress.time_left_s() - reserve_s)
                 known = still_failing(self._store.entries, run.cell)
                 run = replace(run, search=run.search._replace(seconds=seconds, record=load_record(run), known=known))
-            stored = frozenset(self._stored_failures)
-            yield (
-                run
-                if run.canary
-                else replace(run, keep_failing=True, keep_valid=self._keep_valid, stored_failures=stored)
-            )
+            if not run.canary:
+                stored = frozenset(self._stored_failures)
+                run = replace(run, keep_failing=True, keep_valid=self._keep_valid, stored_failures=stored)
+            yield run
 
     def _next_run(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
         """Returns the first queued run that is still needed and fits into the remaining time."""

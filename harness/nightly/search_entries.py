@@ -1,8 +1,12 @@
 """Turns the bugs of a search cell into journal entries, so that a night lists what the search lists.
 
-A night counts a search as the runs that it keeps: the first run of the worst bug, a run of each reduced schedule, and
-one run for each other bug and for each circumstance of an expected failure. A worker returns only one directory, so the
-other runs travel inside the first.
+A search has many runs, of which the night keeps a few, each with an entry of its own:
+
+- the run in which the worst bug was found;
+- for every bug, a run of its reduced schedule, or else the run in which it was found;
+- one run for each expected failure under each of its circumstances.
+
+A Dask worker returns only one directory, so the other runs are stored inside the first, under FURTHER_RUNS.
 """
 
 from __future__ import annotations
@@ -25,7 +29,7 @@ FURTHER_RUNS: Final = "further-runs"
 
 class KeptRun(NamedTuple):
     path: Path
-    entry: BugEntry | None = None
+    bug: BugEntry | None = None
     """None if the run is kept for its expected failures."""
     found: SearchFinding | None = None
     schedule: ShortSchedule | None = None
@@ -33,41 +37,40 @@ class KeptRun(NamedTuple):
 
 
 def kept_runs(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
-    """`outcomes` are those of tonight's runs. Several bugs may have the same run. Raises BadInput."""
-    entries = bug_entries(store, [*store.journal.read()])
-    titles = {entry.number: entry.group.title for entry in entries}
+    """Returns the runs to keep, given tonight's outcomes. Several bugs may have the same run. Raises BadInput."""
+    bugs = bug_entries(store, [*store.journal.read()])
+    titles = {bug.number: bug.group.title for bug in bugs}
     kept: list[KeptRun] = []
-    for entry in entries:
-        same = titles.get(entry.possibly_same_as or 0, "")
-        covers = tuple(titles[number] for number in entry.also_covers)
-        found = SearchFinding(len(entry.seeds), len(outcomes), entry.trigger, entry.patterns, same, covers)
-        found_in, reduced_run = store.kept_run(entry.found_in), store.kept_run(entry.reduced_run)
+    for bug in bugs:
+        same = titles.get(bug.possibly_same_as or 0, "")
+        covers = tuple(titles[number] for number in bug.also_covers)
+        found = SearchFinding(len(bug.seeds), len(outcomes), bug.trigger, bug.patterns, same, covers)
+        found_in, reduced_run = store.kept_run(bug.found_in), store.kept_run(bug.reduced_run)
         is_worst = not kept
         if found_in and (is_worst or not reduced_run):
-            kept.append(KeptRun(found_in, entry, found))
+            kept.append(KeptRun(found_in, bug, found))
         if reduced_run:
-            kept.append(KeptRun(reduced_run, entry, found, entry.schedule))
-    covered: set[tuple[str, str]] = set()
+            kept.append(KeptRun(reduced_run, bug, found, bug.schedule))
+    covered: set[tuple[str, str]] = set()  # pairs of a pattern and a circumstance
     for outcome in outcomes:
-        own = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
-        if not own <= covered and store.kept_run(store.run_name(outcome)):
+        shown = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
+        if shown - covered and store.kept_run(store.run_name(outcome)):
             kept.append(KeptRun(store.run_path(outcome)))
-            covered |= own
+            covered |= shown
     return kept
 
 
 def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
     """Narrows the entry of a stored run to what it was kept for."""
-    if kept.entry is None:
+    if kept.bug is None:
         return replace(
             stored,
             failures=tuple(each for each in stored.failures if each.failure.pattern),
             circumstances=tuple((failure, name) for failure, name in stored.circumstances if failure.pattern),
         )
     system = stored.tested.system
-    group = FailureGroup(
-        tuple(replace(each, failure=replace(each.failure, system=system)) for each in kept.entry.evidence)
-    )
+    evidence = [replace(each, failure=replace(each.failure, system=system)) for each in kept.bug.evidence]
+    group = FailureGroup(tuple(evidence))
     schedule = kept.schedule and kept.schedule.of_system(system)
     return replace(
         stored,

@@ -36,7 +36,8 @@ def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     """Adds outcomes to the record, without their failures, which would count against every later version."""
     outcomes = [_without_failures(each) for each in (*load_record(run), *new) if each.reach or not _has_failed(each)]
     if len(outcomes) > MAX_OUTCOMES:
-        outcomes[: 1 - MAX_OUTCOMES] = _folded(outcomes[: 1 - MAX_OUTCOMES])
+        oldest = len(outcomes) - MAX_OUTCOMES + 1
+        outcomes = [_combine(outcomes[:oldest]), *outcomes[oldest:]]
     kept = (msgspec.structs.replace(each, number=number) for number, each in enumerate(outcomes))
     write_atomically(run.result_folder / _file_name(run), msgspec.json.Encoder().encode_lines(kept))
 
@@ -52,16 +53,17 @@ def _without_failures(outcome: Outcome) -> Outcome:
     return msgspec.structs.replace(outcome, verdict=Verdict.UNKNOWN, findings=(), error=None)
 
 
-def _folded(outcomes: list[Outcome]) -> list[Outcome]:
-    """Returns only the last of these outcomes, with the episodes and items that any of them has tried."""
-    if not (runs := [each.reach for each in outcomes if each.reach]):
-        return outcomes[-1:]
+def _combine(outcomes: list[Outcome]) -> Outcome:
+    """Returns the last of these outcomes, with the episodes and items that any of them has tried."""
+    runs = [each.reach for each in outcomes if each.reach]
+    if not runs:
+        return outcomes[-1]
     armed = sorted({pair for run in runs for pair in run.armed})
     interrupted = sorted({pair for run in runs for pair in run.interrupted})
     episodes = {each.choices: msgspec.structs.replace(each, seconds=0.0) for run in runs for each in run.episodes}
     tried = {"armed": tuple(armed), "interrupted": tuple(interrupted), "episodes": tuple(episodes.values())}
     reach = msgspec.structs.replace(runs[-1], **tried)
-    return [msgspec.structs.replace(outcomes[-1], reach=reach, expected=())]
+    return msgspec.structs.replace(outcomes[-1], reach=reach, expected=())
 
 
 def remove_older_records(folder: Path) -> None:

@@ -58,10 +58,9 @@ def run_session(
         progress.echo(f"nightly run with seed {store.manifest.seed}, in {store.folder}")
         scheduler = Scheduler(store, runners, progress, keep_valid=settings.keep.valid != NUMBERS)
         planned = _build_cells(planned, progress)
-        earlier = read_results(
-            path for path in result_folders(store.folder.parent, store.manifest.file) if path < store.folder
-        )
-        # A search leaves alone the bugs that it knows, so it must first learn which of them are still there.
+        folders = result_folders(store.folder.parent, store.manifest.file)
+        earlier = read_results(path for path in folders if path < store.folder)
+        # A search avoids the bugs that it knows, so it must first learn which of them are still there.
         searches = [run for run in planned if run.search and run.source_error is None]
         _replay_short_schedules(store, earlier, searches, scheduler, progress)
         progress.begin("running")
@@ -71,9 +70,8 @@ def run_session(
         _replay_short_schedules(store, earlier, planned, scheduler, progress)
         _find_short_schedules(store, earlier, planned, settings, progress)
         result = read_result(store.folder)
-        bisect_failures(
-            result, compare_results(result, earlier, settings.expected).failures, planned, runners, progress
-        )
+        failures = compare_results(result, earlier, settings.expected).failures
+        bisect_failures(result, failures, planned, runners, progress)
         shrink_failures(result, progress)
         run_pairs(result, earlier, planned, runners, progress)
         if any((store.folder / name).exists() for name in (BISECTIONS, PAIRS)):
@@ -91,7 +89,8 @@ def run_session(
 def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list[PlannedRun]:
     """Runs each distinct build command once, and marks the runs of those that fail."""
     errors: dict[tuple[str | None, Path | None], str | None] = {}
-    for key, run in {(run.tested.build, run.source): run for run in planned if run.tested.build}.items():
+    builds = {(run.tested.build, run.source): run for run in planned if run.tested.build}
+    for key, run in builds.items():
         progress.echo(f"building the current commit: {run.tested.build}")
         errors[key] = build(run, progress).source_error
     return [replace(run, source_error=errors.get((run.tested.build, run.source), run.source_error)) for run in planned]
@@ -155,9 +154,10 @@ def _find_short_schedules(
 def plan_replays(
     result: NightlyResult, earlier: Sequence[NightlyResult], planned: Sequence[PlannedRun]
 ) -> list[PlannedRun]:
-    seeds = (
-        seed for episode in absent_periods(result, earlier) for seed in _failing_seeds(episode, planned)[:MAX_REPLAYS]
-    )
+    """Plans runs with the seeds that showed each earlier failure which has not recurred tonight."""
+    seeds = []
+    for period in absent_periods(result, earlier):
+        seeds += _failing_seeds(period, planned)[:MAX_REPLAYS]
     return [*_further_runs(seeds, result, planned)]
 
 
@@ -167,7 +167,8 @@ def short_schedules(
     """Returns the latest short schedule of each failure, most recent first, with a run of its cell."""
     templates = {run.cell: run for run in planned if not run.experiment.simulated}
     latest: list[tuple[PlannedRun, ShortSchedule]] = []
-    for entry in (entry for result in reversed(results) for entry in reversed(result.runs)):
+    entries = [entry for result in results for entry in result.runs]
+    for entry in reversed(entries):
         if entry.schedule and entry.cell in templates and not any(entry.replays(each.group) for _, each in latest):
             latest.append((templates[entry.cell], entry.schedule))
     return latest
@@ -175,8 +176,12 @@ def short_schedules(
 
 def further_run(template: PlannedRun, finished: Sequence[JournalEntry], planned: Sequence[PlannedRun]) -> PlannedRun:
     """Returns a run that is numbered after all others of its cell."""
-    number = 1 + max(run.number for runs in (finished, planned) for run in runs if run.cell == template.cell)
+    number = _last_number(template.cell, finished, planned) + 1
     return replace(template.variant(str(number)), number=number)
+
+
+def _last_number(cell: str, finished: Sequence[JournalEntry], planned: Sequence[PlannedRun]) -> int:
+    return max(run.number for runs in (finished, planned) for run in runs if run.cell == cell)
 
 
 def plan_confirmations(
@@ -184,10 +189,11 @@ def plan_confirmations(
 ) -> list[PlannedRun]:
     """Plans the clean runs that each failure still needs, unless it was so rare that they are too many."""
     needed: Counter[str] = Counter()
-    for episode in absent_periods(result, earlier):
-        cells = Counter(cell for cell, _ in _failing_seeds(episode, planned))
-        if cells and episode.clean and (missing := episode.runs_missing) <= MAX_SEEDS:
-            needed |= {cells.most_common(1)[0][0]: missing}
+    for period in absent_periods(result, earlier):
+        cells = Counter(cell for cell, _ in _failing_seeds(period, planned))
+        if cells and period.clean and period.runs_missing <= MAX_SEEDS:
+            likeliest = max(cells, key=lambda cell: cells[cell])
+            needed |= {likeliest: period.runs_missing}  # a union of Counters keeps the larger count
     # The count of runs so far makes a resumed session continue with other seeds.
     seeds = (
         (cell, seed_of(f"{cell}/confirm/{nightly_seed}/{len(result.runs)}", number, nightly_seed))
@@ -197,12 +203,12 @@ def plan_confirmations(
     return [*_further_runs(seeds, result, planned)]
 
 
-def _failing_seeds(episode: FailurePeriod, planned: Sequence[PlannedRun]) -> list[tuple[str, int]]:
+def _failing_seeds(period: FailurePeriod, planned: Sequence[PlannedRun]) -> list[tuple[str, int]]:
     """Returns the simulated cells and seeds that showed the failure and can run now, most recent first."""
-    if episode.fails_every_run:
+    if period.fails_every_run:
         return []
     cells = {run.cell for run in planned if run.is_simulated and run.source_error is None}
-    failing = (run for run in reversed(episode.failing) if run.simulated and run.cell in cells)
+    failing = (run for run in reversed(period.failing) if run.simulated and run.cell in cells)
     return [*dict.fromkeys((run.cell, run.seed) for run in failing)]
 
 
@@ -211,11 +217,10 @@ def _further_runs(
 ) -> Iterator[PlannedRun]:
     """Yields a run for each cell and seed that has not run yet, numbered after all other runs of its cell."""
     templates = {run.cell: run for run in planned}
-    last_numbers: Counter[str] = Counter()
-    for cell, number in [(run.cell, run.number) for runs in (planned, result.runs) for run in runs]:
-        last_numbers[cell] = max(last_numbers[cell], number)
+    added: Counter[str] = Counter()
     finished = {(run.cell, run.seed) for run in result.runs}
     for cell, seed in dict.fromkeys(seeds):
         if (cell, seed) not in finished:
-            last_numbers[cell] += 1
-            yield replace(templates[cell].variant(str(last_numbers[cell]), seed=seed), number=last_numbers[cell])
+            added[cell] += 1
+            number = _last_number(cell, result.runs, planned) + added[cell]
+            yield replace(templates[cell].variant(str(number), seed=seed), number=number)

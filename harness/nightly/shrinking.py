@@ -86,13 +86,14 @@ def find_short_schedule(
     """Shrinks a run on real nodes into the directory of `run`, and returns its entry if the result fails repeatably.
 
     Otherwise it returns the reason. Half of the remaining time is left for bisection."""
-    if group.primary.trigger and main_failure(source).symptom != group.primary.symptom:  # a search has listed it
+    is_from_search = bool(group.primary.trigger)
+    if is_from_search and main_failure(source).symptom != group.primary.symptom:
         return "`raftstorm shrink` would keep another failure, which its run names first"
     target = RunFolder(run.folder)
     child = _run_shrink(source, target, min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60), progress)
-    response = msgspec.json.decode(child.last_output, type=dict[str, Any]) if child.exit_code == 0 else None
-    if response is None:
+    if child.exit_code != 0:
         return _why_not_shrunk(child)
+    response = msgspec.json.decode(child.last_output, type=dict[str, Any])
     if not response["rate"]["runs"]:
         return "there was no time to measure how often the shrunk schedule fails"
     if not response["rate"]["failed"]:

@@ -53,18 +53,21 @@ def script_from_history(
     for event in _begun(history):
         assert event.fault is not None
         start_ns = requested_ns.get(event.fault, event.time)
-        if begins_ns <= event.time and start_ns < ends_ns:
-            # A fault that was still being applied when the main phase ended is part of the run too.
-            applied_ns = event.time if event.time < ends_ns else max(start_ns, begins_ns)
-            fault = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
-            exact = (requests or {}).get(fault) or _details(event, roles(start_ns) if by_role(fault) else {})
-            if by_role(fault) and not (requests or {}).get(fault):
-                exact = _on_leader_of_role(exact, event)
-            at_ns = max(start_ns, begins_ns) if start_at_request or DELAYED_DETAILS & exact.keys() else applied_ns
-            until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), applied_ns + 1)
-            at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
-            strict = cuts_power(event.f, exact) and was_strict(event.value)
-            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event), strict=strict))
+        if event.time < begins_ns or start_ns >= ends_ns:
+            continue
+        fault_id = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
+        exact = (requests or {}).get(fault_id)
+        if not exact and by_role(fault_id):
+            exact = _on_leader_of_role(_details(event, roles(start_ns)), event)
+        elif not exact:
+            exact = _details(event, {})
+        # A fault that was still being applied when the main phase ended is part of the run too.
+        applied_ns = event.time if event.time < ends_ns else max(start_ns, begins_ns)
+        at_ns = max(start_ns, begins_ns) if start_at_request or DELAYED_DETAILS & exact.keys() else applied_ns
+        until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), applied_ns + 1)
+        at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
+        strict = cuts_power(event.f, exact) and was_strict(event.value)
+        faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event), strict=strict))
     return Script(
         tuple(sorted(faults, key=lambda fault: fault.at_s)),
         tuple(_operations(history, begins_ns, ends_ns)) if operations else (),
@@ -143,8 +146,10 @@ def _request_times(history: History, action: str) -> dict[str, int]:
 
 
 def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
+    """Returns a fault's keys for a schedule, with the roles that `names` gives in place of node names."""
     kind: Any = MethodFault if METHOD in event.value else plugins.load("fault", event.f)
-    if suffix := f"@{event.value['group']}" if "group" in event.value else "":
+    if "group" in event.value:
+        suffix = f"@{event.value['group']}"
         names = {name.removesuffix(suffix): role for name, role in names.items() if name.endswith(suffix)} or names
     try:
         details = kind.to_schedule(event.value)

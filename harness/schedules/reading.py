@@ -5,11 +5,11 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from importlib.metadata import version
 from math import isfinite
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -31,6 +31,7 @@ from raftstorm.harness.schedules.timeline import MAX, Script, ScriptedFault, Tim
 from raftstorm.harness.toml_file import TomlFile, read_toml, with_final_period
 from raftstorm.results.storage.format_versions import unsupported_format
 
+T = TypeVar("T")
 MAX_MB: Final = 64
 """The size limit is generous because a schedule may contain every operation of a long run."""
 _TABLES: Final = ("fault", "operation", "load", "note")
@@ -77,28 +78,21 @@ class _Heading:
         return self.file.error(self.words, reason)
 
 
-@contextmanager
-def _errors_at(heading: _Heading) -> Iterator[None]:
-    try:
-        yield
-    except BadInput as error:
-        raise heading.error(str(error)) from error
-
-
 def read_script(path: str, bounds: Bounds) -> Script:
     """Reads a schedule file. Raises BadInput if it is invalid."""
     tables, headings = _tables(path)
-    faults = [_fault(table, heading, bounds) for table, heading in zip(tables["fault"], headings["fault"], strict=True)]
+
+    def parse_all(name: str, parse: Callable[[Mapping[str, Any], Bounds], T]) -> Iterator[T]:
+        for table, heading in zip(tables[name], headings[name], strict=True):
+            try:
+                yield parse(table, bounds)
+            except BadInput as error:
+                raise heading.error(str(error)) from error
+
+    faults = list(parse_all("fault", _fault))
     _check_overlaps(faults, headings["fault"], bounds)
-    operations = [
-        _operation(table, heading, bounds)
-        for table, heading in zip(tables["operation"], headings["operation"], strict=True)
-    ]
-    timed = [
-        read(table, heading, bounds)
-        for name, read in (("load", _load), ("note", _note))
-        for table, heading in zip(tables[name], headings[name], strict=True)
-    ]
+    operations = list(parse_all("operation", _operation))
+    timed = [*parse_all("load", _load), *parse_all("note", _note)]
     return Script(
         tuple(faults),
         tuple(sorted(operations, key=lambda operation: operation.time)),
@@ -139,25 +133,24 @@ def _in_seconds(table: Mapping[str, Any]) -> dict[str, Any]:
 # Faults.
 
 
-def _fault(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> ScriptedFault:
-    with _errors_at(heading):
-        name = table.get("kind")
-        if not isinstance(name, str):
-            raise BadInput("it has no 'kind'")
-        kind = bounds.load_kind(name)
-        at_s, until_s = _span(table, bounds)
-        details = {key: value for key, value in table.items() if key not in _COMMON_KEYS}
-        # Files from before there was a choice name none, and mean POSIX.
-        semantics = details.pop(SEMANTICS, POSIX) if cuts_power(name, details) else LINUX
-        if semantics not in (LINUX, LINUX_ANY_BYTE, POSIX):
-            raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')
-        variant, exact = _variant_or_details(table.get("variant"), details, kind)
-        check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
-        begin_when, end_when = (_condition(table, key) for key in _CONDITIONS)
-        if begin_when is not None and begin_when.new_leader:
-            raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
-        if not isinstance(episode := table.get("episode", ""), str):
-            raise BadInput(f"'episode' takes a name, not {episode!r}")
+def _fault(table: Mapping[str, Any], bounds: Bounds) -> ScriptedFault:
+    name = table.get("kind")
+    if not isinstance(name, str):
+        raise BadInput("it has no 'kind'")
+    kind = bounds.load_kind(name)
+    at_s, until_s = _span(table, bounds)
+    details = {key: value for key, value in table.items() if key not in _COMMON_KEYS}
+    # Files from before there was a choice name none, and mean POSIX.
+    semantics = details.pop(SEMANTICS, POSIX) if cuts_power(name, details) else LINUX
+    if semantics not in (LINUX, LINUX_ANY_BYTE, POSIX):
+        raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')
+    variant, exact = _variant_or_details(table.get("variant"), details, kind)
+    check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
+    begin_when, end_when = (_condition(table, key) for key in _CONDITIONS)
+    if begin_when is not None and begin_when.new_leader:
+        raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
+    if not isinstance(episode := table.get("episode", ""), str):
+        raise BadInput(f"'episode' takes a name, not {episode!r}")
     strict, any_byte = semantics == POSIX, semantics == LINUX_ANY_BYTE
     return ScriptedFault(at_s, until_s, name, variant, exact, "", begin_when, end_when, episode, strict, any_byte)
 
@@ -248,23 +241,21 @@ def _held(fault: ScriptedFault, bounds: Bounds) -> Sequence[str]:
 # Loads and notes.
 
 
-def _load(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedCommand:
-    with _errors_at(heading):
-        check_names(table, ("at", "per_second"), "a load")
-        rate = table.get("per_second")
-        if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MAX_LOAD):
-            raise BadInput(
-                f"'per_second' must be a number of operations per second, 0 for none, or \"{MAX}\", not {rate!r}"
-            )
-        return TimedCommand(_start_time(table, bounds), Load(None if isinstance(rate, str) else rate))
+def _load(table: Mapping[str, Any], bounds: Bounds) -> TimedCommand:
+    check_names(table, ("at", "per_second"), "a load")
+    rate = table.get("per_second")
+    if rate != MAX and (isinstance(rate, bool) or not isinstance(rate, int | float) or not 0 <= rate <= MAX_LOAD):
+        raise BadInput(
+            f"'per_second' must be a number of operations per second, 0 for none, or \"{MAX}\", not {rate!r}"
+        )
+    return TimedCommand(_start_time(table, bounds), Load(None if isinstance(rate, str) else rate))
 
 
-def _note(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> TimedCommand:
-    with _errors_at(heading):
-        check_names(table, ("at", "text"), "a note")
-        if not isinstance(table.get("text"), str):
-            raise BadInput("it has no 'text'")
-        return TimedCommand(_start_time(table, bounds), Note(table["text"]))
+def _note(table: Mapping[str, Any], bounds: Bounds) -> TimedCommand:
+    check_names(table, ("at", "text"), "a note")
+    if not isinstance(table.get("text"), str):
+        raise BadInput("it has no 'text'")
+    return TimedCommand(_start_time(table, bounds), Note(table["text"]))
 
 
 def _start_time(table: Mapping[str, Any], bounds: Bounds) -> float:
@@ -277,25 +268,24 @@ def _start_time(table: Mapping[str, Any], bounds: Bounds) -> float:
 # Operations.
 
 
-def _operation(table: Mapping[str, Any], heading: _Heading, bounds: Bounds) -> Invocation:
-    with _errors_at(heading):
-        check_names(table, _OPERATION, "an operation")
-        at_s = _start_time(table, bounds)
-        f, key = table.get("f"), table.get("key")
-        if not isinstance(f, str):
-            raise BadInput("it has no 'f', like \"write\"")
-        if key is not None and not isinstance(key, str):
-            raise BadInput(f"'key' takes text, not {key!r}")
-        invocation = Invocation(
-            f=f,
-            key=key,
-            value=_value(table, f),
-            read=_mode(table, f, bounds),
-            time=round(at_s * NS),
-            process=_process(table),
-        )
-        if not bounds.owned(invocation):
-            raise BadInput(f"no workload of this run has operations on {_describe_target(invocation)}")
+def _operation(table: Mapping[str, Any], bounds: Bounds) -> Invocation:
+    check_names(table, _OPERATION, "an operation")
+    at_s = _start_time(table, bounds)
+    f, key = table.get("f"), table.get("key")
+    if not isinstance(f, str):
+        raise BadInput("it has no 'f', like \"write\"")
+    if key is not None and not isinstance(key, str):
+        raise BadInput(f"'key' takes text, not {key!r}")
+    invocation = Invocation(
+        f=f,
+        key=key,
+        value=_value(table, f),
+        read=_mode(table, f, bounds),
+        time=round(at_s * NS),
+        process=_process(table),
+    )
+    if not bounds.owned(invocation):
+        raise BadInput(f"no workload of this run has operations on {_describe_target(invocation)}")
     return invocation
 
 

@@ -90,15 +90,10 @@ class Script:
 
     def commands(self) -> list[ScheduledCommand]:
         """Returns the commands for the nemesis, sorted by time. At the same instant, ends come first."""
-        ordered = sorted(self.faults, key=lambda fault: fault.at_s)
-        commands = [
-            timed
-            for number, fault in enumerate(ordered, start=1)
-            for timed in (
-                _begin(f"f{number}", fault),
-                ScheduledCommand(fault.until_s, End(f"f{number}"), fault.end_when),
-            )
-        ]
+        commands = []
+        for number, fault in enumerate(sorted(self.faults, key=lambda fault: fault.at_s), start=1):
+            commands.append(_begin(f"f{number}", fault))
+            commands.append(ScheduledCommand(fault.until_s, End(f"f{number}"), fault.end_when))
         commands += [ScheduledCommand(entry.at_s, entry.command) for entry in self.timed_commands]
         return sorted(commands, key=lambda timed: (timed.at_s, isinstance(timed.command, Begin)))
 

@@ -1,14 +1,19 @@
 """Checks a raftstorm history file without its run directory, using the workload that owns each key.
 
-The checkers that apply depend on the system's features and guarantees. The operations show the features, and
-`--guarantee` states the guarantees. If the verdict depends on a guarantee that is not stated, it is unknown.
+A run directory records the options from which a workload builds its checkers. Here they are reconstructed:
+
+- Features, such as compare-and-set, and read modes are taken from the operations.
+- Guarantees, such as the isolation level, do not show in a history, so `--guarantee` states them.
+
+A guarantee that is not stated takes its default. If the history then does not pass, it is checked again with the
+weakest value of that guarantee. If the two verdicts differ, the result is unknown, and asks for `--guarantee`.
 """
 
 from __future__ import annotations
 
 import re
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from functools import partial
 from typing import Any, Final, NamedTuple
@@ -33,43 +38,46 @@ from raftstorm.harness.run.config.validation import check_isolation_level
 
 
 class Guarantee(NamedTuple):
-    """Something that a system promises and its history does not show, with two of its values for --guarantee."""
+    """Something that a system promises, and that its history does not show."""
 
     subject: str
     default: str
     weakest: str
-    alternative: str
-    """The value to pass if the default does not hold, and when to pass it."""
+    """Like `default`, a value of --guarantee."""
+    advice: str
+    """Says what to pass to --guarantee if the default does not hold."""
 
 
 GUARANTEES: Final[Mapping[str, Guarantee]] = {
     "at_least_once": Guarantee(
-        "the delivery guarantee",
-        "exactly-once",
-        "at-least-once",
-        "at-least-once if it may redeliver and reorder",
+        subject="the delivery guarantee",
+        default="exactly-once",
+        weakest="at-least-once",
+        advice="at-least-once if it may redeliver and reorder",
     ),
     "isolation": Guarantee(
-        "the isolation level",
-        "strict-serializable",
-        "read-uncommitted",
-        "LEVEL if it promises a weaker level",
+        subject="the isolation level",
+        default="strict-serializable",
+        weakest="read-uncommitted",
+        advice="LEVEL if it promises a weaker level",
     ),
     "lease_ttl_s": Guarantee(
-        "the leases' time to live",
-        "lease-ttl=1",
-        "lease-ttl=0",
-        "lease-ttl=SECONDS with the run's --lease-ttl",
+        subject="the leases' time to live",
+        default="lease-ttl=1",
+        weakest="lease-ttl=0",
+        advice="lease-ttl=SECONDS with the run's --lease-ttl",
     ),
 }
-"""By the field of WorkloadOptions that holds each."""
+"""The keys are the fields of WorkloadOptions that hold the guarantees."""
 BROKER_OPERATIONS: Final = {"poll": "poll", "commit-offset": "commit_offset", "abandon-delivery": "abandon"}
+"""Maps an operation of a history to the optional session method that it shows the system to have."""
 LEFT_OUT: Final = "Only the run's directory allows the checks of logs, traces, crashes, availability and faults."
 
 
 def check_by_workload(
     source: str, history: History, time_limit_s: float, jobs: int | None, expect: str | None = None
 ) -> list[Result]:
+    """Checks the history of the file `source`. `expect` is the value of --guarantee. Raises BadInput."""
     workloads: list[Workload] = [plugins.load("workload", name) for name in plugins.names("workload")]
     used = [workload for workload in workloads if any(map(workload.owns, history.operations))]
     if not used:
@@ -80,10 +88,10 @@ def check_by_workload(
     known = _implied_options(history) | _stated_options(expect)
     if "abandon-delivery" in history.functions and not known["at_least_once"]:
         raise BadInput(f"{source} has abandoned deliveries, so --guarantee exactly-once does not apply.")
+    results = []
     with budgets(time_limit_s, len(history.operations), jobs) as budget:
-        results = [
-            result for workload in used for result in _with_any_guarantee(workload, history, budget, known, expect)
-        ]
+        for workload in used:
+            results += _check_guarantees(workload, history, budget, known, expect)
         results += _common_results(history, budget)
     remarks = [unused_level_remark(known.get("isolation"), results), LEFT_OUT if history.nemesis else None]
     if any(workload.name == "leases" for workload in used):
@@ -122,23 +130,26 @@ def _stated_options(expect: str | None) -> dict[str, Any]:
     return options
 
 
-def _with_any_guarantee(
+def _check_guarantees(
     workload: Workload, history: History, budget: Budgets, known: Mapping[str, Any], expect: str | None
 ) -> list[Result]:
-    """Checks a workload with the default guarantees. Unless it passes, the weakest ones must give the same verdict."""
+    """Checks one workload, and withholds the verdict if it depends on a guarantee that is not among `known`."""
     options = WorkloadOptions(**known)
-    results = [*_by_read_mode(workload, history, budget, options)]
+    results = _check_read_modes(workload, history, budget, options)
     verdict = verdict_of(results)
+    if verdict is Verdict.VALID:
+        return results
     for field, guarantee in GUARANTEES.items():
         weakest = replace(options, **_stated_options(guarantee.weakest))
-        if verdict is Verdict.VALID or field in known or workload.checkers(weakest) == workload.checkers(options):
+        is_irrelevant = workload.checkers(weakest) == workload.checkers(options)
+        if field in known or is_irrelevant:
             continue
-        weaker = [*_by_read_mode(workload, history, budget, weakest)]
-        if verdict_of(weaker) is not verdict:
-            failed = [each for each in results if each.verdict is not Verdict.VALID]
-            return withhold([failed[0]] if failed else results, _ask_for_guarantee(guarantee, results, expect))
+        weakest_results = _check_read_modes(workload, history, budget, weakest)
+        if verdict_of(weakest_results) is not verdict:
+            first_failed = [each for each in results if each.verdict is not Verdict.VALID][:1]
+            return withhold(first_failed or results, _ask_for_guarantee(guarantee, results, expect))
         if verdict is Verdict.INVALID:
-            results = weaker  # only its anomalies are certain
+            results = weakest_results  # only these anomalies hold whatever the system guarantees
     return results
 
 
@@ -149,65 +160,73 @@ def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], expect: str 
     outcome = f"{verdict_of(results)}: {kinds}" if kinds else f"{verdict_of(results)}"
     return (
         f"the verdict depends on {guarantee.subject}, which the file does not state: pass {option}{guarantee.default} "
-        f"if the system promises that ({outcome}), or {option}{guarantee.alternative}"
+        f"if the system promises that ({outcome}), or {option}{guarantee.advice}"
     )
 
 
-def _common_results(history: History, budget: Budgets) -> Iterator[Result]:
-    """Yields the results of a run's other checks that need only its history, unless they have nothing to say."""
+def _common_results(history: History, budget: Budgets) -> list[Result]:
+    """Runs the checks that belong to no workload and need only a history. Returns those that did not pass."""
     checkers: list[Checker] = [UnhandledExceptions()]
     if any(op.invoke.final for op in history.operations):
         checkers.append(ReplicaAgreement())
     results = run_checkers(checkers, Recording(history), budget, time.monotonic)
-    yield from (result for result in results if result.verdict is not Verdict.VALID)
+    problems = [result for result in results if result.verdict is not Verdict.VALID]
+    if unread := _unread_keys(history):
+        reason = f"no final read of {min(unread)} succeeded, so a loss would go unnoticed"
+        problems.append(Result(checker="final-reads", verdict=Verdict.UNKNOWN, reason=reason))
+    return problems
+
+
+def _unread_keys(history: History) -> list[str]:
+    """Returns the written keys that clients tried to read after healing, without success."""
     healed = next((event.index for event in history.nemesis if event.f == HEAL), None)
-    if healed is not None:
-        attempted = {key for op in history.operations if op.invoked > healed for key in read_keys(op.invoke)}
-        if unread := attempted & unread_writes(history, since=healed).keys():
-            reason = f"no final read of {min(map(str, unread))} succeeded, so a loss would go unnoticed"
-            yield Result(checker="final-reads", verdict=Verdict.UNKNOWN, reason=reason)
+    if healed is None:
+        return []
+    attempted = {key for op in history.operations if op.invoked > healed for key in read_keys(op.invoke)}
+    return [str(key) for key in unread_writes(history, since=healed) if key in attempted]
 
 
-def _by_read_mode(workload: Workload, history: History, budget: Budgets, options: WorkloadOptions) -> Iterator[Result]:
-    """If the modes have different checkers, the reads of each are checked separately, together with all writes."""
-    own = [operation for operation in history.operations if workload.owns(operation)]
-    modes = _read_modes(workload, own)
-    main_modes = _read_modes(workload, _without_final_reads(own))
+def _check_read_modes(workload: Workload, history: History, budget: Budgets, options: WorkloadOptions) -> list[Result]:
+    """Checks one workload. If its read modes have different checkers, each mode is checked on its own."""
+    operations = [operation for operation in history.operations if workload.owns(operation)]
+    modes = _read_modes(workload, operations)
+    main_modes = _read_modes(workload, _without_final_reads(operations))
     checkers = [workload.checkers(replace(options, read_mode=mode)) for mode in modes]
     if len(main_modes) == 1 or all(each == checkers[0] for each in checkers):
-        modes = main_modes[:1]
+        return check_workload(workload, replace(options, read_mode=main_modes[0]), Recording(history), budget)
+    results = []
     for mode in modes:
-        subset = history if len(modes) == 1 else filter_history(history, partial(_without_other_reads, mode))
+        subset = filter_history(history, partial(_is_update_or_read_in, mode))
         for result in check_workload(workload, replace(options, read_mode=mode), Recording(subset), budget):
-            if len(modes) > 1:
-                result.checker = f"{result.checker} ({mode or 'unnamed'} reads)"
-            yield result
+            result.checker = f"{result.checker} ({mode or 'unnamed'} reads)"
+            results.append(result)
+    return results
 
 
 def _without_final_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """A run's final reads may have another mode than the rest. If there are no other reads, they are kept."""
-    updates = (op.invoked for op in reversed(operations) if not is_read_only(op.f, op.invoke.value, op.invoke.read))
-    last_update = next(updates, -1)
-    kept = [
-        op
-        for op in operations
-        if op.invoked <= last_update or not (op.invoke.final or op.invoke.read == "linearizable")
-    ]
+    """Leaves out a run's final reads, which may have another mode than the rest, unless it has no other reads."""
+    updates = [op.invoked for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
+    last_update = max(updates, default=-1)
+
+    def is_final_read(op: Operation) -> bool:
+        return op.invoked > last_update and (op.invoke.final or op.invoke.read == "linearizable")
+
+    kept = [op for op in operations if not is_final_read(op)]
     return kept if any(op.invoke.read or op.f in READS for op in kept) else operations
 
 
-def _read_modes(workload: Workload, own: Sequence[Operation]) -> list[str | None]:
-    """Returns the read modes of a workload's operations; None stands for reads without a mode, or for no reads."""
-    named = {operation.invoke.read for operation in own if operation.invoke.read is not None}
-    if not named <= {*READ_MODES}:
+def _read_modes(workload: Workload, operations: Sequence[Operation]) -> list[str | None]:
+    """Returns the read modes of a workload's operations. None stands for reads without a mode, or for no reads."""
+    named = sorted({op.invoke.read for op in operations if op.invoke.read is not None})
+    if unknown := [mode for mode in named if mode not in READ_MODES]:
         raise BadInput(
-            f"The reads of {workload.name} use the unknown read mode {', '.join(sorted(named - {*READ_MODES}))}: "
+            f"The reads of {workload.name} use the unknown read mode {', '.join(unknown)}: "
             f"choose from {', '.join(READ_MODES)}."
         )
-    unnamed = any(operation.f in READS and operation.invoke.read is None for operation in own)
-    return [None, *sorted(named)] if unnamed or not named else [*sorted(named)]
+    has_unnamed = any(op.f in READS and op.invoke.read is None for op in operations)
+    return [None, *named] if has_unnamed or not named else [*named]
 
 
-def _without_other_reads(mode: str | None, operation: Operation) -> bool:
+def _is_update_or_read_in(mode: str | None, operation: Operation) -> bool:
     requested = operation.invoke.read
     return requested == mode or (requested is None and operation.f not in READS)

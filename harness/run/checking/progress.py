@@ -1,7 +1,12 @@
 """Checks that accepted work and replicas advance, and decides which final reads came too early to count.
 
+Some systems accept a request and do its work later. A `Backlog` follows the history, and records each `Pause` in which
+such work was waiting, no fault was active, and no read showed an advance. A pause that outlasts the system's limit is
+an anomaly. `ReplicaLag` does the same for a replica that stays behind its leader.
+
 A final read shows a wrong state only if waiting could not have changed it. While work has stalled or is still being
-done, or when a run was cut short, the other checkers therefore see such reads as ordinary ones.
+done, or when a run was cut short, the final reads are premature, and `settled_recording` hides them from the other
+checkers.
 """
 
 from __future__ import annotations
@@ -31,13 +36,14 @@ NOTABLE_PAUSE_S: Final = 5.0
 CAPACITY: Final = "the load exceeds the workers' capacity. Lower --rate"
 
 
-class FinalWait(NamedTuple):
+class FinalReads(NamedTuple):
     """One series of final reads: that after healing, or that after the final restart."""
 
     events: Sequence[Event]
     is_done: bool
+    """False if the run was cut short during these reads."""
     pause: Pause | None
-    """The state of the waiting work at its end."""
+    """The pause that was going on at their end, or None if no work was waiting."""
 
 
 @dataclass
@@ -50,14 +56,15 @@ class ProgressCheck:
 
     def __post_init__(self) -> None:
         assert self.run.recovery is not None
+        _, self._main_end_ns = self.run.main
         self._terms = self.run.recovery
         self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._terms.work_limit_s or NOTABLE_PAUSE_S))
-        self._waits = [*self._follow_work()]
+        self._final_reads = [*self._follow_work()]
         self._limit_s = self._terms.work_limit_s or self._limit_of_release_07_s()
 
     def settled_recording(self) -> Recording:
         """Returns the recording without premature final reads, except that those of sets become ordinary reads."""
-        premature = [event for wait in self._waits if not self._is_settled(wait) for event in wait.events]
+        premature = [event for reads in self._final_reads if not self._is_settled(reads) for event in reads.events]
         if not any(event.final for event in premature):
             return self.recording
         premature_reads = {event.index for event in premature if event.read is not None}
@@ -87,12 +94,11 @@ class ProgressCheck:
             result.verdict, result.anomalies = Verdict.INVALID, anomalies
         return result
 
-    def _follow_work(self) -> Iterator[FinalWait]:
+    def _follow_work(self) -> Iterator[FinalReads]:
+        """Feeds the history to the backlog, and yields its state at the end of each series of final reads."""
         history = self.recording.history
-        has_eventual_work = self._terms.work_limit_s is not None or any(
-            each.final or each.read == "eventual" for each in history.events
-        )
-        if not has_eventual_work:
+        has_eventual_reads = any(each.final or each.read == "eventual" for each in history.events)
+        if self._terms.work_limit_s is None and not has_eventual_reads:
             return
         restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
         done = {step.name for step in self.run.steps if step.done}
@@ -100,50 +106,52 @@ class ProgressCheck:
             for event in events:
                 self._backlog.observe(event)
             if events:
-                after_main = [event for event in events if event.time > self.run.main[1]]
-                yield FinalWait(after_main, step in done, self._backlog.pause())
+                after_main = [event for event in events if event.time > self._main_end_ns]
+                yield FinalReads(after_main, step in done, self._backlog.pause())
 
     def _limit_of_release_07_s(self) -> float:
         """Returns the limit of a run of release 0.7, which stored it only if it was a parameter.
 
         Otherwise the length of its final reads shows the limit, because it waited that long for missing work."""
-        values = {name: value for name, _, value in (setting.partition("=") for setting in self.settings)}
-        value = values.get("convergence_timeout_s", "")
+        parameters = dict(setting.partition("=")[::2] for setting in self.settings)
+        value = parameters.get("convergence_timeout_s", "")
         if value.replace(".", "", 1).isdecimal():
             return float(value)
-        for wait in self._waits:
-            times = [event.time for event in wait.events if event.final]
-            if times and wait.is_done and wait.pause is not None:
+        for reads in self._final_reads:
+            times = [event.time for event in reads.events if event.final]
+            if times and reads.is_done and reads.pause is not None:
                 return max(1, (times[-1] - times[0]) // NS)
         return self._terms.limit_s
 
     def _has_expired(self, pause: Pause) -> bool:
         is_of_release_07 = self._terms.work_limit_s is None
-        if is_of_release_07 and any(wait.is_done and wait.pause == pause for wait in self._waits):
-            # It counted from the first final read, which may have been the first to show an earlier advance.
+        if is_of_release_07 and any(reads.is_done and reads.pause == pause for reads in self._final_reads):
+            # That release timed its limit from the first final read, so the pause itself may be shorter.
             return pause.length_s >= self._limit_s / 2
         return pause.length_s >= self._limit_s
 
-    def _is_settled(self, wait: FinalWait) -> bool:
-        if wait.pause is None:
-            return wait.is_done
-        return self._has_expired(wait.pause) and not wait.pause.is_stall
+    def _is_settled(self, reads: FinalReads) -> bool:
+        """Returns True if waiting could not have changed these reads: no work was left, or what was left is lost."""
+        if reads.pause is None:
+            return reads.is_done
+        return self._has_expired(reads.pause) and not reads.pause.is_stall
 
     def _stalled_work(self) -> Iterator[Anomaly]:
-        """Yields the first pause that outlasted the limit, unless its requests are lost, which a set's checker says."""
-        pauses = [*self._backlog.pauses, *(wait.pause for wait in self._waits if wait.pause)]
+        """Yields the first pause that outlasted the limit. Lost requests are left to the checker of their set."""
+        pauses = [*self._backlog.pauses, *(reads.pause for reads in self._final_reads if reads.pause)]
         is_complete = not self._backlog.waiting()
         expired = [pause for pause in pauses if self._has_expired(pause) and (pause.is_stall or is_complete)]
-        if expired:
-            pause = min(expired, key=lambda each: each.since_ns)
-            text = f"{describe_pause(pause, self.evidence)} (the limit is {self._limit_s:g} s)"
-            if resumption := self._resumption(pause):
-                text += f". {resumption}" + (", and nothing was lost" if is_complete else "")
-            yield _anomaly(pause, text)
+        if not expired:
+            return
+        first = min(expired, key=lambda pause: pause.since_ns)
+        text = f"{describe_pause(first, self.evidence)} (the limit is {self._limit_s:g} s)"
+        if resumption := self._resumption(first):
+            text += f". {resumption}, and nothing was lost" if is_complete else f". {resumption}"
+        yield _anomaly(first, text)
 
     def _stalled_replicas(self) -> Iterator[Anomaly]:
         polls, lag = self.recording.statuses, ReplicaLag(self._terms.limit_s)
-        if any("groups" in poll for poll in polls):
+        if any("groups" in poll for poll in polls):  # a node of a sharded system has no single log position
             return
         events = deque(self.recording.history.nemesis)
         for poll in polls:
@@ -154,6 +162,7 @@ class ProgressCheck:
             yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._terms.limit_s:g} s)")
 
     def _excuse(self, has_crashed: bool) -> str | None:
+        """Returns why a stall proves nothing about the system's progress, if there is such a reason."""
         if has_crashed:
             return "a server had crashed"
         if self.run.overloaded:
@@ -165,35 +174,37 @@ class ProgressCheck:
         return None if seen_ns is None else describe_resumption(pause, seen_ns, self.evidence)
 
     def _unfinished_work(self) -> str | None:
-        """Says why the requests that were waiting at the end are neither lost nor stalled."""
-        wait = self._waits[-1]
-        if wait.pause is None or self._is_settled(wait):
+        """Returns why the verdict is unknown if requests were waiting at the end, but not for long enough to fail."""
+        reads = self._final_reads[-1]
+        if reads.pause is None or self._is_settled(reads):
             return None
-        pause, waiting = wait.pause, plural(wait.pause.waiting, "accepted request")
-        if wait.is_done and pause.advanced.earliest > self.run.main[1]:
+        pause, waiting = reads.pause, plural(reads.pause.waiting, "accepted request")
+        if reads.is_done and pause.advanced.earliest > self._main_end_ns:
             return f"the backlog was still shrinking at the end, with {waiting} left: {CAPACITY}"
         if pause.is_stall and pause.length_s >= 1:
             text = f"{describe_pause(pause, self.evidence)} at the last read, before the limit of {self._limit_s:g} s"
             logged = logged_reason(pause.advanced.earliest, pause.until_ns, None, self.evidence)
             return text + "".join(claim.text for claim in logged)
-        return (
-            f"{waiting} had waited for only {pause.length_s:.0f} s of the limit of {self._limit_s:g} s at the last read"
-        )
+        waited = f"{pause.length_s:.0f} s of the limit of {self._limit_s:g} s"
+        return f"{waiting} had waited for only {waited} at the last read"
 
     def _warnings(self) -> Iterator[str]:
+        """Yields a warning about the longest stall within the limit, or else about a backlog that drained slowly."""
         stalls = [pause for pause in self._backlog.pauses if pause.is_stall]
         longest = max(stalls, key=lambda pause: pause.length_s, default=None)
-        if longest is not None and (resumption := self._resumption(longest)):
+        resumption = self._resumption(longest) if longest else None
+        drained_s = self._time_to_drain_s()
+        if longest and resumption:
             text = describe_pause(longest, self.evidence)
             yield f"{text[0].upper()}{text[1:]}. {resumption}. That is within the limit of {self._limit_s:g} s."
-        elif (drained_s := self._time_to_drain_s()) > self._limit_s:
+        elif drained_s > self._limit_s:
             yield f"The backlog took {drained_s:.0f} s to drain after the last request: {CAPACITY}."
 
     def _time_to_drain_s(self) -> float:
         """Returns for how long after healing the backlog shrank without a long pause."""
-        if any(pause.until_ns > self.run.main[1] for pause in self._backlog.pauses):
+        if any(pause.until_ns > self._main_end_ns for pause in self._backlog.pauses):
             return 0.0
-        return (self._backlog.advanced.earliest - max(self.run.main[1], self._backlog.quiet.since_ns or 0)) / NS
+        return (self._backlog.advanced.earliest - max(self._main_end_ns, self._backlog.quiet.since_ns or 0)) / NS
 
 
 def _anomaly(pause: Pause, text: str) -> Anomaly:

@@ -119,36 +119,37 @@ def check_run(
 def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Result]:
     """Returns the results of all checks, in the order in which they are reported."""
     folder, metadata, recording = stored.folder, stored.metadata, stored.recording
-    outputs, known_ns = folder.assertions(), math.inf
-    if accident := metadata.accident or infer_accident(metadata.trouble or "", metadata.exits or ()):
-        recording, known_ns = accident.evidence_before(recording), accident.intact_until - 1
-        outputs = [output for output in outputs if output.node != accident.disk_of]
+    assertions, trusted_until_ns = folder.assertions(), math.inf
+    # After an accident, such as the death of a helper process, the system is no longer to blame for what happens.
+    accident = metadata.accident or infer_accident(metadata.trouble or "", metadata.exits or ())
+    if accident:
+        recording, trusted_until_ns = accident.evidence_before(recording), accident.intact_until - 1
+        assertions = [output for output in assertions if output.node != accident.disk_of]
     simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
     outline = metadata.outline(stored.experiment) if simulation is None else None
     progress = None
     if outline is not None and outline.recovery is not None:
         progress = ProgressCheck(recording, outline, _evidence(stored), parse_options(stored.run).param)
+
     settled = recording if progress is None else progress.settled_recording()
     results = run_checkers(stored.experiment, settled, simulation, time_limit_s, jobs)
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
-    if outputs:
-        results.append(check_assertions(outputs, recording.history.nemesis))
+    if assertions:
+        results.append(check_assertions(assertions, recording.history.nemesis))
     missing = check_completeness(folder, metadata, recorded_backend(stored.run), stored.recording, stored.damage)
     if metadata.exits is not None:
-        # Past the end of a truncated history, a kill cannot be told from a crash.
-        if missing is not None:
-            known_ns = recording.history.events[-1].time if recording.history.events else 0
-        exits = [each for each in metadata.exits if each.time <= known_ns]
+        if missing is not None:  # past the end of a truncated history, a kill cannot be told from a crash
+            trusted_until_ns = recording.history.events[-1].time if recording.history.events else 0
+        exits = [each for each in metadata.exits if each.time <= trusted_until_ns]
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
     if outline is not None:
         results = _with_recovery(results, recording, outline, progress, stored.experiment.longest_recovery)
+
     incomplete = incomplete_run_results(metadata.trouble, metadata.interrupted)
-    # A search prints only the first reason, and the others follow from an accident.
+    # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*incomplete, *results] if accident else [*results, *incomplete]
-    if missing is not None:
-        results.append(missing)
-    return results
+    return results if missing is None else [*results, missing]
 
 
 def _with_recovery(
@@ -164,9 +165,10 @@ def _with_recovery(
     crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
     if unrecovered := check_final_recovery(recording, outline, max_recovery_s, crashed):
         results = [*results, unrecovered]
-    if progress is None or (advanced := progress.result(has_crashed=bool(crashed))) is None:
+    advanced = progress.result(has_crashed=bool(crashed)) if progress else None
+    if advanced is None:
         return results
-    # Its reason says why the checkers of the workloads could not decide.
+    # An unknown result comes first, because it says why the checkers of the workloads could not decide.
     return [advanced, *results] if advanced.verdict is Verdict.UNKNOWN else [*results, advanced]
 
 
@@ -188,22 +190,17 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     """Returns the verdict with a remark, the causes of its anomalies, and which of them were expected."""
     experiment, recording = stored.experiment, stored.recording
     remarks: list[str] = []
-    further_logs: dict[str, str] = {}
+    evidence = _evidence(stored)
     if any(result.anomalies for result in results):
+        evidence = _with_logs_and_checkers(evidence, stored)
         # An anomaly may show long after the upgrade that caused it, and the summary then omits what was tested.
         remarks += describe_changes(version_changes(recording.history.nemesis))
-        further_logs = unchecked_logs(stored.folder.path)
         if "abandon-delivery" in recording.history.functions:
             remarks.append(
                 "A dequeue is the client's receive and acknowledge; a drain repeats them until none is left."
             )
     if unused_level := unused_level_remark(experiment.expect, results):
         remarks.append(unused_level)
-    evidence = _evidence(stored, further_logs)
-    if any(result.anomalies for result in results):
-        options = experiment.workload_options(traits(experiment.select_system()))
-        workloads = (plugins.load("workload", name) for name in experiment.workload)
-        evidence = replace(evidence, checkers={each.name: each.checkers(options) for each in workloads})
     verdict = with_causes(verdict, evidence)
     cannot_restart = any(cause.circumstance == CANNOT_RESTART for cause in decode_verdict(verdict).causes)
     if experiment.compose is not None and not cannot_restart:  # no server does that by design
@@ -215,9 +212,17 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
 
 
-def _evidence(stored: _StoredRun, further_logs: Mapping[str, str] | None = None) -> Evidence:
-    recording, logs = stored.recording, {**stored.recording.logs, **(further_logs or {})}
-    return Evidence.of(recording.history, recording.traces, stored.run, recording.statuses, logs)
+def _evidence(stored: _StoredRun) -> Evidence:
+    recording = stored.recording
+    return Evidence.of(recording.history, recording.traces, stored.run, recording.statuses, recording.logs)
+
+
+def _with_logs_and_checkers(evidence: Evidence, stored: _StoredRun) -> Evidence:
+    """Adds what is needed only to explain anomalies: the remaining logs, and the checkers that test hypotheses."""
+    options = stored.experiment.workload_options(traits(stored.experiment.select_system()))
+    workloads = [plugins.load("workload", name) for name in stored.experiment.workload]
+    checkers = {workload.name: workload.checkers(options) for workload in workloads}
+    return replace(evidence, logs={**evidence.logs, **unchecked_logs(stored.folder.path)}, checkers=checkers)
 
 
 def _why_keep_earlier_verdict(folder: RunFolder, results: Sequence[Result], is_other_level: bool) -> str | None:

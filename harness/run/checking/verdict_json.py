@@ -17,7 +17,10 @@ from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict, merge
 def verdict_object(
     results: Sequence[Result], history: History, requested_faults: Sequence[str], findings: Sequence[CoverageNote] = ()
 ) -> dict[str, Any]:
-    """`findings` say what was tested. Their gaps make the verdict unknown unless they are harmless."""
+    """Returns verdict.json without its causes.
+
+    `findings` say what the run tested, and what it left untested. Such a gap makes the verdict unknown, unless it is
+    marked as harmless."""
     gaps = [*(finding for finding in findings if isinstance(finding, Gap)), *warnings_of(results)]
     if reason := " ".join(gap.text for gap in gaps if not gap.harmless):
         results = [*results, Result(checker="coverage", verdict=Verdict.UNKNOWN, reason=reason)]

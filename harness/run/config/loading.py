@@ -29,12 +29,7 @@ from raftstorm.harness.plugins.fault import kind_names
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.plugins.workload import owner
-from raftstorm.harness.run.config.experiment import (
-    OPTIONS,
-    STEERED_DEFAULTS,
-    STEERED_SIM_DEFAULTS,
-    Experiment,
-)
+from raftstorm.harness.run.config.experiment import OPTIONS, STEERED_DEFAULTS, STEERED_SIM_DEFAULTS, Experiment
 from raftstorm.harness.run.config.option import Option
 from raftstorm.harness.run.config.plan import Plan, create_plan, find_limitations, read_topology
 from raftstorm.harness.run.config.plugin_selection import (
@@ -112,10 +107,10 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     options = _merge(layers)
     if options.get("param"):
         options["param"] = [known_secrets().reveal(str(setting)) for setting in options["param"]]
-    chosen = "system" in options
+    names_system = "system" in options
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
     system = select_plugins(options)
-    if chosen:
+    if names_system:
         if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
             options["workload"] = workloads
         options.setdefault("read-mode", default_read_mode(system))
@@ -132,9 +127,11 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
 
 def override(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
     """Merges two layers of options. Parameters are overridden one by one."""
-    settings = [layer.get("param") for layer in (options, overrides)]
-    both = [each for layer in settings if isinstance(layer, list | tuple) for each in layer]
-    return {**options, **overrides, **({"param": both} if all(settings) else {})}
+    merged = {**options, **overrides}
+    settings = [options.get("param"), overrides.get("param")]
+    if all(settings):
+        merged["param"] = [each for layer in settings if isinstance(layer, list | tuple) for each in layer]
+    return merged
 
 
 def select_plugins(options: dict[str, Any]) -> System:
@@ -184,10 +181,10 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
         check_focus(experiment, kind_names(faults))
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
     check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
-    server, upgrade = (
-        None if path is None or backend.provides_servers else read_program(path)
-        for path in (experiment.server, experiment.upgrade_to)
-    )
+    if backend.provides_servers:
+        return plan
+    server = None if experiment.server is None else read_program(experiment.server)
+    upgrade = None if experiment.upgrade_to is None else read_program(experiment.upgrade_to)
     return replace(plan, server=server, upgrade=upgrade)
 
 

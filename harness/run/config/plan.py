@@ -146,11 +146,11 @@ def read_topology(backend: Backend) -> Topology:
     topology = Topology(system.assign_roles(nodes) if isinstance(system, AssignsRoles) else nodes)
     if topology.names != (names := list(backend.node_names())):
         raise BadInput(f"The topology must list the nodes {', '.join(names)}, not {', '.join(topology.names)}.")
-    led, roles = traits(system).leader_commands, sorted({node.role for node in topology})
-    for role in led:
+    commands, roles = traits(system).leader_commands, sorted({node.role for node in topology})
+    for role in commands:
         if role not in roles and not backend.other_services():  # otherwise, it may have been left out
             raise plugins.unknown("role in leader_commands", role, roles)
-    return with_role_leaders(topology, led)
+    return with_role_leaders(topology, commands)
 
 
 def find_limitations(experiment: Experiment, backend: Backend) -> dict[str, Limitation]:

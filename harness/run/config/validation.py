@@ -51,13 +51,14 @@ def check(experiment: Experiment, backend: type[Backend], system: System) -> Non
 
 def _check_node_command(experiment: Experiment) -> None:
     requested = load_kinds([name for name in plugins.names("fault") if name in experiment.fault_kinds])
-    for option, given in {
+    conflicts = {
         "--node-source": experiment.node_source is not None,
         "--bug": experiment.bug is not None,
         "--drift-bound": experiment.drift_bound is not None,
         "--read-mode lease": experiment.read_mode == "lease",
         **{f"--nemesis {name}": any_declares([kind], Effect.REPLACES_NODE) for name, kind in requested.items()},
-    }.items():
+    }
+    for option, given in conflicts.items():
         if given:
             raise BadInput(f"{option} is for the bundled node and cannot be combined with --node-command.")
 

@@ -22,10 +22,10 @@ def describe_event(event: Event) -> str:
         return f"note: {printable(str(value.get('text', '')))}"
     if event.f == LOAD:
         return load_text(value.get("per_second"))
-    what = _describe_start(event, value) if value.get("action") == "begin" else _describe_end(event, value)
-    if event.type is EventType.OK:
-        return what
-    return printable(_describe_failure(event, value))
+    if event.type is not EventType.OK:
+        return printable(_describe_failure(event, value))
+    describe = _describe_start if value.get("action") == "begin" else _describe_end
+    return printable(describe(event, value))
 
 
 def _describe_failure(event: Event, value: Mapping[str, Any]) -> str:
@@ -48,7 +48,7 @@ def nodes(value: Mapping[str, Any]) -> str:
 
 def _describe_start(event: Event, value: Mapping[str, Any]) -> str:
     describe = _START_TEXT.get(effects_of(event), _other)
-    return printable(describe(event.f, value, event.evidence if isinstance(event.evidence, Mapping) else {}))
+    return describe(event.f, value, event.evidence if isinstance(event.evidence, Mapping) else {})
 
 
 def _describe_end(event: Event, value: Mapping[str, Any]) -> str:
@@ -58,10 +58,9 @@ def _describe_end(event: Event, value: Mapping[str, Any]) -> str:
         return "all nodes restarted"
     if Effect.CHANGES_VERSION in effects_of(event) and isinstance(event.evidence, Mapping):
         versions = event.evidence.get(VERSIONS, {})
-        return printable(", ".join(f"{node} runs {versions.get(node)}" for node in value.get("targets", ())))
-    name = _END_TEXT.get(effects_of(event))
-    targets = nodes(value)
-    return printable(f"{targets} {name}" if name else f"{event.f} on {targets} ended")
+        return ", ".join(f"{node} runs {versions.get(node)}" for node in value.get("targets", ()))
+    verb = _END_TEXT.get(effects_of(event))
+    return f"{nodes(value)} {verb}" if verb else f"{event.f} on {nodes(value)} ended"
 
 
 def _killed(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
@@ -131,7 +130,7 @@ _END_TEXT: Final = {
 
 
 def leader_text(node: str, term: int | None, group: str | None = None) -> str:
-    """Systems without terms report 0."""
+    """Says that a node leads. The term is left out if it is 0, which is what systems without terms report."""
     if group is not None:
         return printable(f"{node} leads group {group}") + (f" in term {term}" if term else "")
     return f"{node} leads term {term}" if term else f"{node} leads"
