@@ -1,9 +1,14 @@
-"""The list of bugs as a search stores it. The terminal, the page, `--json`, a night and `serve` only show it."""
+"""The list of bugs that a search shows, and stores in bugs.json.
+
+bugs.py groups the failures into bugs. This module turns each bug into a `BugEntry`, which has all that a user is shown:
+its symptoms, its schedule, the runs that reproduce it, and the `--expected` patterns that pass over it. The terminal,
+the search's page, `--json`, a night's summary and `serve` all format these entries, so they cannot disagree.
+"""
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -13,13 +18,19 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.planning import SCHEDULE
-from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Reduction, list_bugs
+from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, Rate
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
-from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure, failure_groups, failure_title
+from raftstorm.results.analysis.failure_signature import (
+    Failure,
+    FailureGroup,
+    ObservedFailure,
+    failure_groups,
+    failure_title,
+)
 from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
@@ -27,6 +38,7 @@ from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.untrusted_values import plain
 
 FILE: Final = "bugs.json"
+MAX_RECIPE_CHARACTERS: Final = 600
 
 
 class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
@@ -36,21 +48,26 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     evidence: tuple[ObservedFailure, ...]
     """One failure for each symptom, with the class of its trigger. The first names the entry, and has its cause."""
     symptoms: list[str]
-    """The ids of these failures, and of the anomalies that their runs report as part of them."""
+    """The ids of these failures, and of the other anomalies that a run has grouped with one of them."""
     seeds: list[int]
+    """The seeds of the runs that showed the bug."""
     search_runs: int
+    """The number of runs in the whole search."""
     schedule: ShortSchedule | None
     trials: int
-    """How many trials were spent on its failures in vain."""
+    """The number of trials in those of its reductions that found no schedule."""
     patterns: list[str]
+    """The `--expected` patterns that cover the bug."""
     also_covers: list[int]
-    """The other entries with a failure that the patterns match."""
+    """The numbers of the other entries with a failure that the patterns match."""
     possibly_same_as: int | None
     """For an entry without a schedule: the first entry whose schedule has shown its symptom."""
     found_in: str
+    """A run of the search that showed the bug, or an empty string if none was kept."""
     reduced_run: str
+    """A failing run of its schedule, or an empty string if it has none."""
     other_schedules: dict[str, str]
-    """What its other schedules do, each with its run. Two bugs that share a symptom may still differ in those."""
+    """The run of each further schedule, by its description. It may be for another bug with the same symptom."""
 
     @property
     def group(self) -> FailureGroup:
@@ -65,20 +82,26 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def trigger(self) -> str:
-        if schedule := self.schedule:
-            return plain(schedule.recipe, 600) + (f" ({STRICT_ONLY})" if schedule.needs_strict_power else "")
-        return "not established"
+        """Says what the schedule does."""
+        if self.schedule is None:
+            return "not established"
+        recipe = plain(self.schedule.recipe, MAX_RECIPE_CHARACTERS)
+        return f"{recipe} ({STRICT_ONLY})" if self.schedule.needs_strict_power else recipe
 
     @property
     def rate(self) -> str:
-        parts = [f"seen in {len(self.seeds)} of the search's {plural(self.search_runs, 'run')}", self.also_as]
+        """Says how often the schedule and the search have shown the bug."""
+        parts = []
         if self.schedule:
-            parts.insert(0, f"the schedule {Rate(self.schedule.failed, self.schedule.runs)}")
-        elif self.trials:
+            parts.append(f"the schedule {Rate(self.schedule.failed, self.schedule.runs)}")
+        parts.append(f"seen in {len(self.seeds)} of the search's {plural(self.search_runs, 'run')}")
+        if self.also_as:
+            parts.append(self.also_as)
+        if self.trials and not self.schedule:
             parts.append(f"{plural(self.trials, 'trial')} found no schedule for it")
         if self.possibly_same_as:
             parts.append(f"the schedule of {self.possibly_same_as} has shown this symptom too")
-        return "; ".join(filter(None, parts))
+        return "; ".join(parts)
 
     @property
     def cause(self) -> str:
@@ -86,32 +109,41 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def expected_flags(self) -> str:
-        flags = shlex.join(word for pattern in self.patterns for word in ("--expected", pattern))
-        return flags + (f"  # also covers {', '.join(map(str, self.also_covers))}" if self.also_covers else "")
+        flags = " ".join(f"--expected {shlex.quote(pattern)}" for pattern in self.patterns)
+        if self.also_covers:
+            return f"{flags}  # also covers {', '.join(map(str, self.also_covers))}"
+        return flags
 
     def path(self, store: SearchStore) -> Path | None:
+        """Returns the best run for reproducing the bug, if one still exists."""
         return store.kept_run(self.reduced_run) or store.kept_run(self.found_in)
 
     def command(self, store: SearchStore) -> str | None:
         return _command(path) if (path := self.path(store)) else None
 
     def alternatives(self, store: SearchStore) -> dict[str, str]:
-        paths = {plain(recipe, 600): store.kept_run(run) for recipe, run in self.other_schedules.items()}
+        """Returns the command for each further schedule whose run still exists."""
+        paths = {
+            plain(recipe, MAX_RECIPE_CHARACTERS): store.kept_run(run) for recipe, run in self.other_schedules.items()
+        }
         return {recipe: _command(path) for recipe, path in paths.items() if path}
 
     def lines(self, store: SearchStore) -> Iterator[str]:
-        is_crash = bool(self.group.primary.site)  # its title has its error
-        yield f"{self.number}. {self.group.title}" + ("" if is_crash else f": {self.group.brief}")
+        """Yields the entry as the terminal shows it."""
+        heading = f"{self.number}. {self.group.title}"
+        is_crash = bool(self.group.primary.site)  # the title of a crash already has its error
+        yield heading if is_crash else f"{heading}: {self.group.brief}"
         if self.schedule:
             yield f"   trigger: {self.trigger}"
         yield f"   rate: {self.rate}"
         if self.cause:
             yield f"   cause: {self.cause}"
         yield f"   {self.command(store) or 'its run is gone'}"
-        yield from (f"   or {recipe}: {command}" for recipe, command in self.alternatives(store).items())
+        for recipe, command in self.alternatives(store).items():
+            yield f"   or {recipe}: {command}"
 
     def to_json(self, store: SearchStore) -> dict[str, Any]:
-        path, reduced = self.path(store), store.kept_run(self.reduced_run)
+        path, reduced_run = self.path(store), store.kept_run(self.reduced_run)
         return {
             "number": self.number,
             "id": self.group.primary.id,
@@ -127,16 +159,22 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "patterns": self.patterns,
             "also_covers": self.also_covers,
             "run": path and str(path),
-            "schedule": str(reduced / SCHEDULE) if reduced and (reduced / SCHEDULE).exists() else None,
-            "experiment": str(reduced / REPRODUCER) if reduced and (reduced / REPRODUCER).exists() else None,
+            "schedule": _file_in(reduced_run, SCHEDULE),
+            "experiment": _file_in(reduced_run, REPRODUCER),
             "command": self.command(store),
             "other_schedules": self.alternatives(store),
         }
 
 
+def _file_in(run: Path | None, name: str) -> str | None:
+    return str(run / name) if run and (run / name).exists() else None
+
+
 def _command(run: Path) -> str:
-    with suppress(StoreError):
-        if run.parent.parent.name == "reduced" and not (run / REPRODUCER).exists():  # release 0.7.0 stored a command
+    """Returns the command that repeats a run. For a reduced run, release 0.7.0 stored one instead of a reproducer."""
+    is_reduced = run.parent.parent.name == "reduced"
+    if is_reduced and not (run / REPRODUCER).exists():
+        with suppress(StoreError):
             return plain(RunFolder(run).run().get("command"), 4000)
     return repeat_command(run)
 
@@ -150,21 +188,23 @@ class _StoredList(msgspec.Struct):
 def bug_entries(
     store: SearchStore, outcomes: Sequence[Outcome], runs: int = 0, *, save: bool = False
 ) -> list[BugEntry]:
-    """Returns the stored list. `runs` is the number of runs, if `outcomes` has only the failures. Raises BadInput.
+    """Returns a search's list of bugs. If `outcomes` has only the failures, `runs` counts all runs. Raises BadInput.
 
-    A search that is in progress, was killed or is from an earlier release has no current list, so one is made."""
+    The stored list is used if it is up to date. A search that is in progress, was killed or is from an earlier release
+    has no such list, so it is made from the journals, and written if `save` is set."""
     reductions = list(store.reductions.read())
     runs = runs or len(outcomes)
-    lengths = runs, len(reductions)
+    journal_lengths = runs, len(reductions)
     with suppress(OSError, msgspec.MsgspecError):
         stored = msgspec.json.decode((store.folder / FILE).read_bytes(), type=_StoredList)
-        if stored.journal_lengths == lengths and all(entry.evidence for entry in stored.bugs):
+        if stored.journal_lengths == journal_lengths and all(entry.evidence for entry in stored.bugs):
             return stored.bugs
-    bugs = dict(enumerate(filter(_was_seen, list_bugs(outcomes, reductions)), start=1))
-    entries = [_entry(number, bugs, store, reductions, runs) for number in bugs]
+    seen = [bug for bug in list_bugs(outcomes, reductions) if _was_seen(bug)]
+    bugs = dict(enumerate(seen, start=1))
+    entries = [_create_entry(number, bugs, store, reductions, runs) for number in bugs]
     if save:
-        with suppress(StoreError):  # the journals have all that it takes to make it again
-            write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(lengths, entries)))
+        with suppress(StoreError):  # the list can be made again from the journals
+            write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(journal_lengths, entries)))
     return entries
 
 
@@ -173,74 +213,96 @@ def _was_seen(bug: Bug) -> bool:
     return bool(bug.occurrences) or any(each.source != CARRIED_OVER for each in bug.reductions)
 
 
-def _entry(
-    own_number: int, bugs: dict[int, Bug], store: SearchStore, reductions: Sequence[Reduction], runs: int
+def _create_entry(
+    number: int, bugs: Mapping[int, Bug], store: SearchStore, reductions: Sequence[Reduction], runs: int
 ) -> BugEntry:
-    bug = bugs[own_number]
-    others = {number: other for number, other in bugs.items() if number != own_number}
-    # The occurrences that have the bug's own name come first.
+    """Returns the entry for `bugs[number]`. It may refer to the other bugs by their numbers."""
+    bug = bugs[number]
+    others = {other_number: other for other_number, other in bugs.items() if other_number != number}
+    # Runs with the symptom that names the bug are the best examples, so they come first.
     occurrences = sorted(bug.occurrences, key=lambda each: not each.failure.has_name_of(bug.failure))
-    run_names = (store.run_name(each.outcome) for each in occurrences)
-    found_in = next(filter(store.kept_run, run_names), "")
+    run_names = [store.run_name(each.outcome) for each in occurrences]
+    found_in = next((name for name in run_names if store.kept_run(name)), "")
     reduced_run = bug.reductions[0].run if bug.reductions else ""
-    patterns = _patterns(bug)
-
-    first = _described(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
-    evidence = {bug.failure.id + bug.failure.site: first}
-    for each in occurrences:
-        failure = replace(each.failure, trigger=bug.failure.trigger)
-        evidence.setdefault(failure.id + failure.site, replace(each.group.evidence[0], failure=failure))
+    main_evidence = _main_evidence(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
     symptom_ids = [symptom.id for each in occurrences for symptom in each.group.symptoms]
-    in_vain = [each for each in reductions if not each.schedule and any(map(each.was_for, occurrences))]
-    showing = (number for number, other in others.items() if other.schedule and other.schedule.share_of(bug.failure))
+    patterns = _patterns(bug)
     return BugEntry(
-        number=own_number,
-        evidence=tuple(evidence.values()),
+        number=number,
+        evidence=_one_for_each_symptom(main_evidence, occurrences),
         symptoms=list(dict.fromkeys([bug.failure.id, *symptom_ids])),
         seeds=[outcome.seed for outcome in bug.outcomes],
         search_runs=runs,
         schedule=bug.schedule,
-        trials=sum(each.trials for each in in_vain),
+        trials=_unsuccessful_trials(bug, reductions),
         patterns=patterns,
-        also_covers=[number for number, other in others.items() if _is_covered(other, patterns)],
-        possibly_same_as=None if bug.schedule else next(showing, None),
+        also_covers=[other_number for other_number, other in others.items() if _is_covered(other, patterns)],
+        possibly_same_as=None if bug.schedule else _first_whose_schedule_shows(bug.failure, others),
         found_in=found_in,
         reduced_run=reduced_run,
         other_schedules={each.schedule.recipe: each.run for each in bug.reductions[1:] if each.schedule},
     )
 
 
-def _described(bug: Bug, paths: Sequence[Path | None]) -> ObservedFailure:
-    """Returns a bug's failure as one of these runs describes it, if possible with a cause. A journal has none."""
-    named = [each.group for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
-    reported = named[0].evidence[0] if named else ObservedFailure(replace(bug.failure, trigger=""), "")
-    described = []
-    for path in filter(None, paths):
-        with suppress(StoreError):
-            described += [each.evidence[0] for each in failure_groups({}, RunFolder(path).verdict() or {})]
-    keys = {reported.failure.group_key, bug.schedule and bug.schedule.failure.group_key}
-    alike = [each for each in described if replace(each.failure, system="").group_key in keys]
-    best = min(alike, key=lambda each: not each.cause, default=reported)  # the first that has a cause
+def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
+    """Returns the failure that names a bug, with a text and if possible a cause.
+
+    The journal has no causes, so the verdicts of the stored `runs` are preferred to it."""
+    in_journal = [each.group.evidence[0] for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
+    fallback = in_journal[0] if in_journal else ObservedFailure(replace(bug.failure, trigger=""), "")
+    keys = {fallback.failure.group_key}
+    if bug.schedule:
+        keys.add(bug.schedule.failure.group_key)
+    stored = [each for run in runs if run for each in _failures_of(run)]
+    in_verdicts = [each for each in stored if replace(each.failure, system="").group_key in keys]
+    with_cause = [each for each in in_verdicts if each.cause]
+    best = [*with_cause, *in_verdicts, fallback][0]
     return replace(best, failure=replace(bug.failure, system=""))
+
+
+def _failures_of(run: Path) -> list[ObservedFailure]:
+    try:
+        return [group.evidence[0] for group in failure_groups({}, RunFolder(run).verdict() or {})]
+    except StoreError:
+        return []
+
+
+def _one_for_each_symptom(main: ObservedFailure, occurrences: Sequence[Occurrence]) -> tuple[ObservedFailure, ...]:
+    """Returns `main`, and then the first occurrence of each other symptom. All get the class of `main`."""
+    evidence = {(main.failure.id, main.failure.site): main}
+    for occurrence in occurrences:
+        failure = replace(occurrence.failure, trigger=main.failure.trigger)
+        evidence.setdefault((failure.id, failure.site), replace(occurrence.group.evidence[0], failure=failure))
+    return tuple(evidence.values())
+
+
+def _unsuccessful_trials(bug: Bug, reductions: Sequence[Reduction]) -> int:
+    own = [each for each in reductions if any(map(each.was_for, bug.occurrences))]
+    return sum(each.trials for each in own if each.schedule is None)
+
+
+def _first_whose_schedule_shows(failure: Failure, bugs: Mapping[int, Bug]) -> int | None:
+    return next((number for number, bug in bugs.items() if bug.schedule and bug.schedule.share_of(failure)), None)
 
 
 def _patterns(bug: Bug) -> list[str]:
     """Returns the narrowest patterns that cover a bug's schedule and every occurrence."""
     failures = [bug.schedule.failure] if bug.schedule else []
     failures += [each.group.primary for each in bug.occurrences]
-    patterns = []
-    for failure in failures:
-        circumstances = [set(each.after) for each in bug.occurrences if each.group.primary.has_name_of(failure)]
-        if bug.schedule:
-            circumstances.append(set(bug.schedule.circumstances))
-        if bug.failure.trigger == triggers.NO_FAULT:
-            circumstance = ""  # a failure that needs no fault can also come after one
-        elif bug.failure.trigger == triggers.UNKNOWN:
-            circumstance = triggers.FAULT
-        else:
-            circumstance = triggers.narrowest(set.intersection(*circumstances))
-        patterns.append(narrowest_pattern(failure, circumstance))
-    return [*dict.fromkeys(patterns)]
+    patterns = [narrowest_pattern(failure, _common_circumstance(bug, failure)) for failure in failures]
+    return list(dict.fromkeys(patterns))
+
+
+def _common_circumstance(bug: Bug, failure: Failure) -> str:
+    """Returns the narrowest circumstance that one of a bug's symptoms has always come after, or an empty string."""
+    if bug.failure.trigger == triggers.NO_FAULT:
+        return ""  # a failure that needs no fault can also come after one
+    if bug.failure.trigger == triggers.UNKNOWN:
+        return triggers.FAULT
+    circumstances = [set(each.after) for each in bug.occurrences if each.group.primary.has_name_of(failure)]
+    if bug.schedule:
+        circumstances.append(set(bug.schedule.circumstances))
+    return triggers.narrowest(set.intersection(*circumstances))
 
 
 def _is_covered(bug: Bug, patterns: Sequence[str]) -> bool:

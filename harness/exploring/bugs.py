@@ -1,12 +1,16 @@
-"""Groups the failures of a search into bugs, by three rules:
+"""Groups the failures of a search into bugs, and chooses the failure to reduce next.
 
-1. A failure's key is its symptom and the class of its trigger.
-2. Two keys of one class are one bug if a reduced schedule for one produces the other in at least half of its runs,
-   and does not seem to set off two bugs (`ShortSchedule.produced`).
+A failure's *symptom* is what went wrong, such as a lost write. The *class of its trigger* is the sort of fault that it
+came after: none, a network or process fault, a power failure or a disk fault. The two together are its *key*. To
+*reduce* a failure is to find a short schedule that reproduces it (real_search/reduction.py). There are three rules:
+
+1. Failures with the same key are one bug.
+2. Two keys of one class are one bug if the reduced schedule of one produces the other in at least half of its runs.
+   `ShortSchedule.produced` makes an exception for a schedule that seems to set off two bugs.
 3. Nothing else merges.
 
 A bug that is listed twice costs its reader a minute, but merging two bugs hides one. So add no rule that shortens the
-list. Where a run does not show the class, it is unknown, and only the reduction of that very run decides it.
+list. If a run had several kinds of fault, the class may be unknown. Only a reduction of that same run can establish it.
 """
 
 from __future__ import annotations
@@ -24,10 +28,11 @@ from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, 
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 
 CARRIED_OVER: Final = -1
+"""The `source` of a reduction that was taken over from an earlier night's search."""
 DELETED_VALUE: Final = "deleted-value"
-"""A search adds this symptom if a deleted value returns. A checker's name for that depends on who has read it."""
+"""The symptom that a deleted value has returned. Checkers have several names for that, so a search adds this one."""
 MAX_ATTEMPTS: Final = 2
-"""A failure that did not recur gets another reduction if another run shows it."""
+"""The most reductions for one key. If the first finds no schedule, another run with that key may do better."""
 
 
 class Key(NamedTuple):
@@ -40,7 +45,7 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """One attempt to reduce a failure, as stored in the search's journal of reductions."""
 
     source: int
-    """The number of the run that showed the failure, or CARRIED_OVER if an earlier night reduced it."""
+    """The number of the run that showed the failure, or CARRIED_OVER."""
     failure: Failure
     trials: int = 0
     schedule: ShortSchedule | None = None
@@ -48,8 +53,20 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     run: str = ""
     """A failing run of the schedule, relative to the search's directory."""
 
+    @property
+    def keys(self) -> set[Key]:
+        """The keys of the failures that its schedule produces."""
+        if self.schedule is None:
+            return set()
+        return {Key(symptom, self.schedule.trigger) for symptom in self.schedule.produced}
+
     def was_for(self, occurrence: Occurrence) -> bool:
         return self.source == occurrence.outcome.number and self.failure.symptom == occurrence.failure.symptom
+
+
+class EpisodeOfRun(NamedTuple):
+    run: int
+    episode: int | None
 
 
 class Occurrence(NamedTuple):
@@ -57,13 +74,15 @@ class Occurrence(NamedTuple):
 
     outcome: Outcome
     group: FailureGroup
-    """The failure as the run reports it."""
+    """The failure as the run reports it, with all its symptoms."""
     finding: Finding
-    """The record of the group's clearest symptom."""
+    """The journal's record of the group's primary symptom."""
     after: tuple[str, ...]
+    """The circumstances, such as "failover" and "partition" (results/analysis/triggers.py)."""
 
     @property
     def failure(self) -> Failure:
+        """The symptom under which it is listed: a deleted value if it has that one, and otherwise the primary one."""
         return next((each for each in self.group.symptoms if each.kind == DELETED_VALUE), self.group.primary)
 
     @property
@@ -71,24 +90,29 @@ class Occurrence(NamedTuple):
         return Key(self.failure.symptom, triggers.class_of(self.after))
 
     @property
-    def place(self) -> tuple[int, int | None]:
-        """Its run and its suspect episode. Reducing any failure of one place would run the same trials."""
-        return self.outcome.number, self.finding.episode
+    def origin(self) -> EpisodeOfRun:
+        """The episode that most likely caused it. Failures with the same origin share one reduction."""
+        return EpisodeOfRun(self.outcome.number, self.finding.episode)
 
     @property
     def suspect(self) -> Mapping[str, int]:
-        """The labels of the episode that is most likely to have caused it (real_search/avoidance.py)."""
+        """The labels by which a search can avoid that episode (real_search/avoidance.py)."""
         episodes = self.outcome.reach.episodes if self.outcome.reach else ()
         position = self.finding.episode
-        return episodes[position].labels if position is not None and position < len(episodes) else {}
+        if position is None or position >= len(episodes):
+            return {}
+        return episodes[position].labels
 
 
 def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> Iterator[Occurrence]:
+    """Yields the unexpected failures of some runs, or with `expected`, those that `--expected` covers."""
     for outcome in outcomes:
         findings = outcome.expected if expected else outcome.findings
-        for group in outcome.expected_groups if expected else outcome.groups:
+        groups = outcome.expected_groups if expected else outcome.groups
+        for group in groups:
             finding = next(each for each in findings if each.failure == group.primary)
-            yield from (Occurrence(outcome, group, finding, after) for after in finding.after or [()])
+            for after in finding.after or [()]:  # a simulated failure has no circumstances
+                yield Occurrence(outcome, group, finding, after)
 
 
 @dataclass
@@ -96,7 +120,7 @@ class Bug:
     keys: set[Key]
     occurrences: list[Occurrence] = field(default_factory=list)
     reductions: list[Reduction] = field(default_factory=list)
-    """Those that gave a schedule, the most reliable first."""
+    """The reductions that found a schedule for it, the most reliable first."""
 
     @property
     def schedule(self) -> ShortSchedule | None:
@@ -111,65 +135,72 @@ class Bug:
 
     @property
     def outcomes(self) -> list[Outcome]:
-        return [*{id(each.outcome): each.outcome for each in self.occurrences}.values()]
+        """The runs that showed the bug, each once."""
+        by_identity = {id(each.outcome): each.outcome for each in self.occurrences}  # an outcome is not hashable
+        return list(by_identity.values())
 
 
 def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ()) -> list[Bug]:
-    """Returns the bugs that have a schedule, and then the others, each worst first.
+    """Returns the bugs by `rank`, and those of equal rank by their number of runs.
 
-    One that an earlier night has reduced may have no occurrence yet."""
+    A bug that was carried over from an earlier night is included even if it has no occurrence."""
     bugs = _reduced_bugs(reductions)
     for occurrence in occurrences_in(sorted(outcomes, key=lambda outcome: outcome.number)):
         key = _established_key(occurrence, reductions)
-        bugs.setdefault(key, Bug({key})).occurrences.append(occurrence)
-    # A bug is filed under each of its keys, and listed under the lowest.
-    distinct = [bugs[key] for key in sorted(bugs) if key == min(bugs[key].keys)]
-    return sorted(distinct, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes)))
+        bug = next((each for each in bugs if key in each.keys), None)
+        if bug is None:
+            bugs.append(Bug({key}, [occurrence]))
+        else:
+            bug.occurrences.append(occurrence)
+    bugs.sort(key=lambda bug: min(bug.keys))  # this breaks the ties of the next sort
+    return sorted(bugs, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes)))
 
 
-def _reduced_bugs(reductions: Sequence[Reduction]) -> dict[Key, Bug]:
-    """Applies rule 2: the keys that one schedule produces share a Bug, with all keys that any of them shared before."""
-    bugs: dict[Key, Bug] = {}
+def _reduced_bugs(reductions: Sequence[Reduction]) -> list[Bug]:
+    """Returns the bugs that have a schedule. By rule 2, schedules that have a key in common belong to one bug."""
+    bugs: list[Bug] = []
     for reduction in reductions:
-        keys = _keys_of(reduction)
-        merged = Bug(set(keys))
-        for key in keys & bugs.keys():
-            merged.keys |= bugs[key].keys
-        bugs |= dict.fromkeys(merged.keys, merged)
-    for reduction in sorted(reductions, key=_unreliability):
-        if keys := _keys_of(reduction):
-            bugs[min(keys)].reductions.append(reduction)
+        if reduction.schedule is None:
+            continue
+        merged = Bug(reduction.keys, reductions=[reduction])
+        overlapping = [bug for bug in bugs if bug.keys & reduction.keys]
+        for bug in overlapping:
+            merged.keys |= bug.keys
+            merged.reductions += bug.reductions
+            bugs.remove(bug)
+        bugs.append(merged)
+    for bug in bugs:
+        bug.reductions.sort(key=repr)  # ties must not depend on the order of the journal
+        bug.reductions.sort(key=_reliability, reverse=True)
     return bugs
 
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
+    """Returns a sort key that puts the bugs with a schedule before the others, and then the worst first."""
     is_exotic = bool(schedule and (schedule.needs_strict_power or schedule.needs_silent_drop))
     return schedule is None, severity(failure, failure.trigger, is_exotic=is_exotic)
 
 
-def _unreliability(reduction: Reduction) -> tuple[float, int, str]:
-    """A sort key: the highest failure rate first, then the most runs. The `repr` only makes the order reproducible."""
-    failed, runs = (reduction.schedule.failed, reduction.schedule.runs) if reduction.schedule else (0, 0)
-    return -failed / max(runs, 1), -runs, repr(reduction)
-
-
-def _keys_of(reduction: Reduction) -> set[Key]:
+def _reliability(reduction: Reduction) -> tuple[float, int]:
+    """Returns the failure rate of a reduction's schedule, and the number of runs that measured it."""
     schedule = reduction.schedule
-    return {Key(symptom, schedule.trigger) for symptom in schedule.produced} if schedule else set()
+    assert schedule is not None
+    return schedule.failed / max(schedule.runs, 1), schedule.runs
 
 
 def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) -> Key:
-    """Returns an occurrence's key. If its class is unknown, the reductions of its own run may have established it."""
+    """Returns an occurrence's key. An unknown class is replaced if the reductions of its run agree on one."""
     if occurrence.key.trigger != triggers.UNKNOWN:
         return occurrence.key
-    own = [each for each in reductions if each.source == occurrence.outcome.number]
-    produced = {key for each in own for key in _keys_of(each)}
-    keys = [key for key in produced if key.symptom == occurrence.key.symptom]
-    return keys[0] if len(keys) == 1 else occurrence.key
+    keys: set[Key] = set()
+    for reduction in reductions:
+        if reduction.source == occurrence.outcome.number:
+            keys |= {key for key in reduction.keys if key.symptom == occurrence.key.symptom}
+    return keys.pop() if len(keys) == 1 else occurrence.key
 
 
 def was_tried(failure: Failure, reductions: Sequence[Reduction]) -> bool:
-    """Returns True if the symptom has been reduced, or a schedule has shown it, with a trigger of any class."""
+    """Returns True if a reduction was for this symptom or its schedule has shown it, in any class of trigger."""
     return any(
         each.failure.symptom == failure.symptom or (each.schedule and each.schedule.share_of(failure))
         for each in reductions
@@ -181,33 +212,30 @@ class _Urgency(NamedTuple):
 
     was_tried: bool
     reductions_of_same_harm: int
-    """Wrong data has so many symptoms that it must take turns with crashes and outages."""
+    """Wrong data, crashes and outages take turns. Wrong data has so many symptoms that it would use all the time."""
     has_known_class: bool
-    """Only its own reduction can put a failure of unknown class into the right entry."""
-
-
-def _was_reduced(occurrence: Occurrence, reductions: Sequence[Reduction]) -> bool:
-    return any(reduction.was_for(occurrence) for reduction in reductions)
+    """A failure of unknown class goes first, because only its own reduction can tell which bug it belongs to."""
 
 
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
     """Returns the failures that may still get a schedule, in the order in which to reduce them."""
-    sources = [each for each in occurrences_in(outcomes) if _was_reduced(each, reductions)]
-    reduced_places = {each.place for each in sources}
-    places_by_key: dict[Key, set[tuple[int, int | None]]] = defaultdict(set)
-    for source in sources:
-        places_by_key[source.key].add(source.place)
-    harms = Counter(harm_of(each.failure) for each in reductions)
+    attempts: dict[Key, set[EpisodeOfRun]] = defaultdict(set)
+    for occurrence in occurrences_in(outcomes):
+        if any(reduction.was_for(occurrence) for reduction in reductions):
+            attempts[occurrence.key].add(occurrence.origin)
+    reduced_origins = set().union(*attempts.values())
+    reductions_by_harm = Counter(harm_of(each.failure) for each in reductions)
 
     def is_eligible(occurrence: Occurrence) -> bool:
-        return occurrence.place not in reduced_places and len(places_by_key[occurrence.key]) < MAX_ATTEMPTS
+        return occurrence.origin not in reduced_origins and len(attempts[occurrence.key]) < MAX_ATTEMPTS
 
     def urgency(occurrence: Occurrence) -> _Urgency:
         return _Urgency(
             was_tried=was_tried(occurrence.failure, reductions),
-            reductions_of_same_harm=harms[harm_of(occurrence.failure)],
+            reductions_of_same_harm=reductions_by_harm[harm_of(occurrence.failure)],
             has_known_class=occurrence.key.trigger != triggers.UNKNOWN,
         )
 
-    unreduced = [each for bug in list_bugs(outcomes, reductions) if not bug.schedule for each in bug.occurrences]
-    return sorted(filter(is_eligible, unreduced), key=urgency)
+    without_schedule = [bug for bug in list_bugs(outcomes, reductions) if bug.schedule is None]
+    waiting = [each for bug in without_schedule for each in bug.occurrences if is_eligible(each)]
+    return sorted(waiting, key=urgency)

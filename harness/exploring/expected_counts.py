@@ -17,7 +17,7 @@ class CoveredFailure(NamedTuple):
     id: str
     title: str
     matched: bool
-    """False if it only followed a failure that the pattern matched."""
+    """False if the pattern covers it only as a consequence of a failure that it matches."""
     runs: int
     text: str
     """The message of its first occurrence."""
@@ -26,36 +26,51 @@ class CoveredFailure(NamedTuple):
 class ExpectedCount(NamedTuple):
     pattern: str
     outcomes: list[Outcome]
+    """The runs in which the pattern covered a failure."""
     failures: list[CoveredFailure]
 
     def by_circumstance(self) -> dict[str, list[Outcome]]:
-        """Groups the runs by what their failure came after. That is empty for a simulation or an earlier release."""
+        """Groups the runs by what their failure came after, such as "failover". A run may be in several groups.
+
+        Simulated runs and those of earlier releases have no circumstances, and are under the empty string."""
         runs: dict[str, list[Outcome]] = {}
         for outcome in self.outcomes:
-            afters = (after for each in _main_symptoms(outcome, self.pattern) for after in each.after or [()])
-            for circumstance in dict.fromkeys(map(narrowest, afters)):
+            circumstances = []
+            for finding in _covered_findings(outcome, self.pattern):
+                circumstances += [narrowest(after) for after in finding.after] or [""]
+            for circumstance in dict.fromkeys(circumstances):
                 runs.setdefault(circumstance, []).append(outcome)
         return runs
 
 
-def count_expected(
-    patterns: Sequence[str], outcomes: Sequence[Outcome], system: str = "raft"
-) -> Iterator[ExpectedCount]:
+class _FailureKey(NamedTuple):
+    id: str
+    title: str
+    matched: bool
+
+
+def count_expected(patterns: Sequence[str], outcomes: Sequence[Outcome], system: str) -> Iterator[ExpectedCount]:
     for pattern in dict.fromkeys(patterns):
-        covered = [(outcome, groups) for outcome in outcomes if (groups := _main_symptoms(outcome, pattern))]
-        texts: dict[tuple[str, str, bool], list[str]] = {}
-        for _, findings in covered:
-            keyed = {
-                (each.id, failure_title(each.failure), _is_matched(each, pattern, system)): each.text
-                for each in findings
-            }
-            for key, text in keyed.items():
-                texts.setdefault(key, []).append(text)
-        failures = [CoveredFailure(*key, len(each), each[0]) for key, each in texts.items()]
-        yield ExpectedCount(pattern, [outcome for outcome, _ in covered], sorted(failures, key=lambda f: not f.matched))
+        covered = [outcome for outcome in outcomes if _covered_findings(outcome, pattern)]
+        yield ExpectedCount(pattern, covered, _covered_failures(covered, pattern, system))
 
 
-def _main_symptoms(outcome: Outcome, pattern: str) -> list[Finding]:
+def _covered_failures(outcomes: Sequence[Outcome], pattern: str, system: str) -> list[CoveredFailure]:
+    """Returns the failures that a pattern has matched, and then their consequences."""
+    texts: dict[_FailureKey, list[str]] = {}  # one text for each run
+    for outcome in outcomes:
+        of_run = {}
+        for finding in _covered_findings(outcome, pattern):
+            key = _FailureKey(finding.id, failure_title(finding.failure), _is_matched(finding, pattern, system))
+            of_run[key] = finding.text
+        for key, text in of_run.items():
+            texts.setdefault(key, []).append(text)
+    failures = [CoveredFailure(*key, runs=len(each), text=each[0]) for key, each in texts.items()]
+    return sorted(failures, key=lambda failure: not failure.matched)
+
+
+def _covered_findings(outcome: Outcome, pattern: str) -> list[Finding]:
+    """Returns the first symptom of each failure that a pattern has covered in a run."""
     first_of_group = {each.group: each for each in reversed(outcome.expected)}
     return [each for each in first_of_group.values() if each.expected == pattern]
 

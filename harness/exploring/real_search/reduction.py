@@ -1,15 +1,19 @@
-"""Finds out, within a search, which episodes a new failure needs and how often they reproduce it.
+"""Reduces the failures of a search while it runs: finds a short schedule for each, and measures how often that fails.
 
-The shrinker does that. Its trials are run like those of the search, so they use the same workers and show all symptoms,
-but they do not count as runs of the search, unless one shows a new failure. The settings and the workloads stay as they
-were.
+Between runs, the search asks `Reducer.due` whether there is a failure to reduce and time for it. `Reducer.reduce` then
+gives the failing run to the shrinker (real_shrink/), and journals the result as a `Reduction`. Only the faults are
+reduced; the settings and the workloads stay as they were.
+
+The shrinker's runs are called *trials*. They use the workers of the search and get all its checks, but a trial counts
+as a run of the search only if it shows a new failure. A *round* is the time that one trial takes. A *session* is one
+invocation of `raftstorm explore`.
 """
 
 from __future__ import annotations
 
 import shutil
-from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from math import isfinite
@@ -37,7 +41,7 @@ from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
 from raftstorm.harness.exploring.real_shrink.recording import Recording, read_recording
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
-from raftstorm.harness.exploring.real_shrink.trials import Target, Trial, keep_as_test
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, keep_as_test
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
@@ -54,34 +58,37 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 
 SHARE: Final = 1 / 3
-"""Reductions get at most this share of a session."""
+"""Reductions get at most this share of a session's time."""
 TRIAL_S: Final = 12.0
 WRONG_DATA_TRIAL_S: Final = 18.0
-"""Wrong data usually depends on a race, and a trial that is too short to lose it still takes a start and an end."""
+"""Wrong data usually depends on a race. A longer trial has more chances to hit it, at the same cost of starting."""
 SHORT_ENOUGH_S: Final = 60.0
 MEASURED_RUNS: Final = 2
-"""Shortening a schedule, or measuring it in more runs, would take the time of another bug's reduction."""
+"""Both are less ambitious than in `raftstorm shrink`, because the time is better spent on reducing another bug."""
 MIN_ROUNDS: Final = 2
 USUAL_ROUNDS: Final = 5
-"""In this many rounds of trials, a good guess is confirmed and measured."""
+"""This many rounds are enough to confirm a good guess and to measure it."""
 LONGEST_RUN_S: Final = 200.0
-"""A reduction may have to wait this long for the runs that are going."""
-MAX_S: Final = 600.0
-MAX_SHARERS: Final = 3
-"""One bug can have many symptoms, so the allowance is not divided further than this."""
+"""A reduction may have to wait this long for the runs in progress to end."""
+MAX_REDUCTION_S: Final = 600.0
+MAX_SHARES: Final = 3
+"""The time that is left is divided among at most this many new symptoms, because they often belong to one bug."""
 FOLDER: Final = "reduced"
 
 
 class Due(NamedTuple):
+    """The reduction that comes next."""
+
     occurrence: Occurrence
     seconds: float
+    """Its time limit."""
     target: Target
-    """The failures of its run that would get the same trials."""
+    """What a trial must show: this failure, or another that followed the same episode of the same run."""
 
 
 @dataclass
 class Reducer:
-    """Spends a session's time for reductions, and journals their results in `reductions`."""
+    """Decides when to reduce a failure and does so. It adds the results to `reductions` and to the journal."""
 
     space: SearchSpace
     store: SearchStore
@@ -91,101 +98,116 @@ class Reducer:
     _spent_s: float = field(default=0.0, init=False)
 
     def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
-        """Returns what to reduce now. Starting and ending a run takes `overhead_s`.
+        """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
+        waiting = waiting_for_reduction(outcomes, self.reductions)
+        new_symptoms = {each.failure.symptom for each in waiting if not was_tried(each.failure, self.reductions)}
+        seconds = self._time_limit_s(len(new_symptoms), round_s=TRIAL_S + overhead_s)
+        if not waiting or seconds is None:
+            return None
+        first = waiting[0]
+        failures = [each.failure for each in waiting if each.origin == first.origin]
+        known = [each.schedule for each in self.reductions if each.schedule]
+        return Due(first, seconds, Target(failures, first.key.trigger, known))
 
-        New symptoms share the time that is left for reductions, so that one that does not recur cannot use it up.
-        Until the session nears its end, two rules save time for later failures: a reduction takes at most half of what
-        is left (but at least the usual time), and a symptom is tried again only if there is time for two reductions."""
-        left_s, round_s = self._left_s(), TRIAL_S + overhead_s
-        usual_s, is_limited = USUAL_ROUNDS * round_s, isfinite(self.progress.budget_s)
-        if left_s < (MIN_ROUNDS * round_s if is_limited else usual_s):
+    def _time_limit_s(self, new_symptoms: int, round_s: float) -> float | None:
+        """Returns how long the next reduction may take, or None if it should not start now."""
+        left_s, shortest_s, usual_s = self._left_s(), MIN_ROUNDS * round_s, USUAL_ROUNDS * round_s
+        session_has_limit = isfinite(self.progress.budget_s)
+        if left_s < (shortest_s if session_has_limit else usual_s):
             return None
-        if not (waiting := waiting_for_reduction(outcomes, self.reductions)):
-            return None
-        new = {each.failure.symptom for each in waiting if not was_tried(each.failure, self.reductions)}
-        seconds = max(left_s / min(len(new) or 1, MAX_SHARERS), MIN_ROUNDS * round_s)
-        if is_limited and self.progress.time_left_s() > left_s + LONGEST_RUN_S:
-            if not new and left_s < 2 * usual_s:
+        # New symptoms share the time, so that one that does not recur cannot use it all.
+        shares = min(max(new_symptoms, 1), MAX_SHARES)
+        seconds = max(left_s / shares, shortest_s)
+        # Until the session nears its end, half of the time is saved for the failures that are still to be found.
+        if session_has_limit and self.progress.time_left_s() > left_s + LONGEST_RUN_S:
+            if not new_symptoms and left_s < 2 * usual_s:
                 return None
             seconds = min(seconds, max(left_s / 2, usual_s))
-        first = waiting[0]
-        known = [each.schedule for each in self.reductions if each.schedule]
-        failures = [each.failure for each in waiting if each.place == first.place]
-        return Due(first, min(seconds, left_s, MAX_S), Target(failures, first.key.trigger, known))
+        return min(seconds, left_s, MAX_REDUCTION_S)
 
     def _left_s(self) -> float:
-        """A session without a time limit earns its allowance as it goes."""
+        """Returns the time that is left for reductions."""
         progress = self.progress
         if isfinite(progress.budget_s):
             return min(SHARE * progress.budget_s - self._spent_s, progress.time_left_s())
+        # Without a time limit, SHARE applies to the time so far, which the next reduction itself extends.
         return (SHARE * progress.now_s() - self._spent_s) / (1 - SHARE)
 
     def reduce(
         self, due: Due, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
     ) -> list[tuple[RealTrial, Outcome]]:
-        """Returns the trials that have shown a new failure, as runs of the search with the next `numbers`."""
-        source, progress, began_s = due.occurrence.outcome, self.progress, self.progress.now_s()
+        """Reduces a failure. Returns the trials that showed a new one, as runs with the next `numbers`."""
+        source, progress = due.occurrence.outcome, self.progress
         progress.echo(f"reducing {due.occurrence.group.title} of run {source.number}, for up to {due.seconds:.0f} s")
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=source.seed)
         template = RealTrial(experiment, self.space.options, source.number, source.choices, Script())
-        folder = self._folder
+        folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
         shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
-        phase, progress.phase = progress.phase, "reducing"
+
+        began_s, earlier_phase = progress.now_s(), progress.phase
+        progress.phase = "reducing"
         try:
-            reduction, trials = self._attempt(due, template, overhead_s)
+            reduction, trials = self._shrink(due, template, folder, overhead_s)
         finally:
-            progress.phase = phase
+            progress.phase = earlier_phase
             self._spent_s += progress.now_s() - began_s
+        if reduction.schedule or not progress.interrupted():  # otherwise a later session tries again
+            self._record(reduction)
+
+        with_new_failures = self._with_new_failures(trials, outcomes)
+        adopted = [self._adopt(trial, number) for trial, number in zip(with_new_failures, numbers, strict=False)]
+        for path in list(folder.glob("*")):
+            if path != self.store.folder / reduction.run:
+                shutil.rmtree(path, ignore_errors=True)
+        return [(template, outcome) for outcome in adopted]
+
+    def _record(self, reduction: Reduction) -> None:
         schedule = reduction.schedule
-        if schedule is not None or not progress.interrupted():  # or else a later session tries again
-            progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no schedule was found")
-            self.reductions.append(reduction)
-            with self.store.reductions as journal:
-                journal.append(reduction)
-        new = zip(self._with_new_failures(trials, outcomes), numbers, strict=False)
-        adopted = [(template, self._adopt(trial, number)) for trial, number in new]
-        for path in {*folder.glob("*")} - {self.store.folder / reduction.run}:
-            shutil.rmtree(path, ignore_errors=True)
-        return adopted
+        self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no schedule was found")
+        self.reductions.append(reduction)
+        with self.store.reductions as journal:
+            journal.append(reduction)
 
-    @property
-    def _folder(self) -> Path:
-        return self.store.folder / FOLDER / str(len(self.reductions) + 1)
-
-    def _with_new_failures(self, trials: Sequence[Trial], outcomes: Sequence[Outcome]) -> Iterator[Trial]:
-        """Yields the first trial with each symptom that no run has shown, or with a class of it that is not listed."""
-        symptoms = {each.key.symptom for each in occurrences_in(outcomes)}
-        listed = {key for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
+    def _with_new_failures(
+        self, trials: Sequence[FinishedTrial], outcomes: Sequence[Outcome]
+    ) -> Iterator[FinishedTrial]:
+        """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger."""
+        seen_symptoms = {each.key.symptom for each in occurrences_in(outcomes)}
+        listed_keys = {key for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
         for trial in trials:
             keys = {each.key for each in occurrences_in([trial.outcome])}
-            has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed)
-            if has_new_class or any(key.symptom not in symptoms for key in keys):
-                symptoms |= {key.symptom for key in keys}
-                listed |= keys
+            has_new_symptom = any(key.symptom not in seen_symptoms for key in keys)
+            has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed_keys)
+            if has_new_symptom or has_new_class:
+                seen_symptoms |= {key.symptom for key in keys}
+                listed_keys |= keys
                 yield trial
 
-    def _adopt(self, trial: Trial, number: int) -> Outcome:
-        """Stores a trial as a run. Its schedule is simple, so it is a good start for that failure's own reduction."""
+    def _adopt(self, trial: FinishedTrial, number: int) -> Outcome:
+        """Stores a trial as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
         outcome = msgspec.structs.replace(trial.outcome, number=number)
         self.progress.echo(f"trial {trial.number} has shown a new failure, and is kept as run {number}")
         with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
-            path, ignored = self.store.run_path(outcome), shutil.ignore_patterns(REPRODUCER)
-            folder = RunFolder(shutil.copytree(trial.path, path, ignore=ignored, dirs_exist_ok=True))
+            path = self.store.run_path(outcome)
+            shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER), dirs_exist_ok=True)
+            folder = RunFolder(path)
             folder.save_run(folder.run() | {"command": replay_command(path), "name": folder.name})
             check_run(folder)  # the verdict and the report contain the run's path
         return outcome
 
-    def _attempt(self, due: Due, template: RealTrial, overhead_s: float) -> tuple[Reduction, list[Trial]]:
+    def _shrink(
+        self, due: Due, template: RealTrial, folder: Path, overhead_s: float
+    ) -> tuple[Reduction, list[FinishedTrial]]:
+        """Runs the shrinker. Returns its result and all its trials, which are stored in `folder`."""
         occurrence = due.occurrence
-        attempt = Reduction(source=template.number, failure=occurrence.failure)
         try:
             recording = self._read(occurrence, template)
-        except (BadInput, StoreError):  # its directory has been removed
-            return attempt, []
+        except (BadInput, StoreError):  # the run's directory has been removed
+            return Reduction(source=template.number, failure=occurrence.failure), []
         shrinker = RealShrinker(
             self.trials,
             template,
-            self._folder,
+            folder,
             recording,
             due.target,
             replace(self.progress, budget_s=self.progress.now_s() + due.seconds),
@@ -194,43 +216,45 @@ class Reducer:
             measured_runs=MEASURED_RUNS,
             overheads_s=[overhead_s],
         )
-        shrunk, trials = shrinker.shrink(), shrinker.trials
-        attempt = msgspec.structs.replace(attempt, trials=len(trials))
-        if shrunk is None or (shrunk.rate.runs == MEASURED_RUNS and not shrunk.rate.failed):  # it was only lucky
-            return attempt, trials
-        with suppress(BadInput, StoreError):  # the journal has the schedule, even if its run did not come back
+        shrunk = shrinker.shrink()
+        reduction = Reduction(source=template.number, failure=occurrence.failure, trials=len(shrinker.trials))
+        # A schedule that passed in all measured runs had failed only by luck.
+        if shrunk is None or (shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0):
+            return reduction, shrinker.trials
+        with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
             keep_as_test(RunFolder(shrunk.example.path), shrunk.example, shrunk.rate)
         run = str(shrunk.example.path.relative_to(self.store.folder))
-        return msgspec.structs.replace(attempt, schedule=_short_schedule(occurrence, shrunk), run=run), trials
+        reduction = msgspec.structs.replace(reduction, schedule=_short_schedule(occurrence, shrunk), run=run)
+        return reduction, shrinker.trials
 
     def _read(self, occurrence: Occurrence, template: RealTrial) -> Recording:
-        folder = RunFolder(self.store.run_path(occurrence.outcome))
-        path = folder.path / SCHEDULE
-        schedule = str(path) if path.exists() else None
-        plan = plan_trial(replace(template, experiment=msgspec.structs.replace(template.experiment, schedule=schedule)))
-        verdict, failure = decode_verdict(folder.verdict()), occurrence.group.primary
-        positions = [
-            position
-            for position, symptom in signatures({}, verdict).items()
-            if msgspec.structs.replace(symptom, system="") == failure
-            and triggers.circumstances_of(verdict.anomalies[position]) == occurrence.after
-        ]
-        # The first reduction for a workload includes a trial without faults.
-        was_tried_without = any(each.failure.workload == failure.workload for each in self.reductions if each.trials)
-        recording = read_recording(folder, plan, failure, positions)
+        """Reads the run of a failure for the shrinker. Raises BadInput or StoreError."""
+        folder, failure = RunFolder(self.store.run_path(occurrence.outcome)), occurrence.group.primary
+        schedule = folder.path / SCHEDULE
+        experiment = msgspec.structs.replace(template.experiment, schedule=str(schedule) if schedule.exists() else None)
+        plan = plan_trial(replace(template, experiment=experiment))
+        recording = read_recording(folder, plan, failure, _anomaly_positions(occurrence, folder))
         return replace(
             recording,
             settings=(),
-            needs_faults=failure.cannot_restart or (was_tried_without and triggers.NO_FAULT not in occurrence.after),
+            needs_faults=self._needs_faults(occurrence),
             final_restart=FINAL_RESTART in occurrence.after,
             harsher_crashes=self._harsher_crashes(occurrence, recording),
         )
 
-    def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
-        """Returns a harsher variant for each kind of crash that may have caused the failure.
+    def _needs_faults(self, occurrence: Occurrence) -> bool:
+        """Returns True if a trial without faults would be wasted. Each workload gets one in its first reduction."""
+        failure = occurrence.group.primary
+        if failure.cannot_restart:
+            return True
+        had_such_a_trial = any(each.failure.workload == failure.workload for each in self.reductions if each.trials)
+        return had_such_a_trial and triggers.NO_FAULT not in occurrence.after
 
-        An unreadable file may have been torn by chance, so the variant always tears a write. Wrong data is likelier
-        if all nodes crash. Other kinds stay as they are, since they would change the class of the trigger."""
+    def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
+        """Returns, for each kind of crash that preceded the failure, a variant that is likelier to reproduce it.
+
+        A server that cannot restart may have had a write torn by chance, so its variant always tears one. Wrong data
+        is likelier if all nodes crash. No other kind of fault is tried, since it could change the trigger's class."""
         has_crash_point = any(fault.pinned_steps for fault in recording.faults)
         if occurrence.failure.cannot_restart and not has_crash_point:
             variant = TORN_ON_ONE
@@ -242,43 +266,65 @@ class Reducer:
         return {name: variant for name in occurrence.after if name in kinds and variant in kinds[name].variants}
 
 
+def _anomaly_positions(occurrence: Occurrence, folder: RunFolder) -> list[int]:
+    """Returns the positions of an occurrence's anomalies in the verdict of its run."""
+    verdict = decode_verdict(folder.verdict())
+    return [
+        position
+        for position, symptom in signatures({}, verdict).items()
+        if msgspec.structs.replace(symptom, system="") == occurrence.group.primary
+        and triggers.circumstances_of(verdict.anomalies[position]) == occurrence.after
+    ]
+
+
 def _common_circumstances(shrunk: Shrunk) -> set[str]:
-    """Returns the circumstances that all failures of the usual class have in common."""
+    """Returns the circumstances that a schedule's failures share. Only their most frequent class of trigger counts."""
     reproductions = [each for trial in shrunk.trials for each in trial.reproductions]
-    known = [each for each in reproductions if each.key.trigger != triggers.UNKNOWN] or reproductions
-    usual_class = mode(each.key.trigger for each in known)
-    return set.intersection(*(set(each.after) for each in known if each.key.trigger == usual_class))
+    known_classes = [each.key.trigger for each in reproductions if each.key.trigger != triggers.UNKNOWN]
+    usual_class = mode(known_classes) if known_classes else triggers.UNKNOWN
+    return set.intersection(*(set(each.after) for each in reproductions if each.key.trigger == usual_class))
 
 
 def _symptom_shares(shrunk: Shrunk, trigger: str) -> dict[Failure, float]:
-    """Returns the share of the trials that show each symptom of this class. A single trial shows no rate."""
-    outcomes = [trial.outcome for trial in shrunk.trials] if len(shrunk.trials) > 1 else []
-    shown = [each for each in occurrences_in(outcomes) if each.key.trigger in (trigger, triggers.UNKNOWN)]
-    sightings = {(each.key.symptom, each.outcome.number) for each in shown}
-    runs = Counter(symptom for symptom, _ in sightings)
-    return {each.failure: round(runs[each.key.symptom] / len(outcomes), 2) for each in shown}
+    """Returns the share of a schedule's trials that showed each symptom, with this or an unknown class."""
+    if len(shrunk.trials) < 2:  # a single trial shows no rate
+        return {}
+    occurrences = occurrences_in(trial.outcome for trial in shrunk.trials)
+    shown = [each for each in occurrences if each.key.trigger in (trigger, triggers.UNKNOWN)]
+    trials_with: dict[tuple[str, ...], set[int]] = defaultdict(set)
+    for each in shown:
+        trials_with[each.key.symptom].add(each.outcome.number)
+    return {each.failure: round(len(trials_with[each.key.symptom]) / len(shrunk.trials), 2) for each in shown}
+
+
+def _labels_to_avoid(source: Occurrence, episode_names: Sequence[str]) -> Mapping[str, int]:
+    """Returns the labels of a schedule's episodes, as the run that was reduced has recorded them (avoidance.py)."""
+    played = source.outcome.reach.episodes if source.outcome.reach else ()
+    for episode in played:
+        if episode.name in episode_names:
+            return episode.labels
+    return source.suspect if episode_names else {}
 
 
 def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
-    """Describes a schedule by what its trials have shown, which may be less than the original run showed."""
+    """Returns the record of a reduced schedule. It has what the trials showed, which may be less than `source` did."""
     example = shrunk.example.reproductions[0]
-    names = list(dict.fromkeys(each.kind for each in shrunk.schedule.episodes))
+    episode_names = list(dict.fromkeys(each.kind for each in shrunk.schedule.episodes))
     common = _common_circumstances(shrunk)
-    played = source.outcome.reach.episodes if source.outcome.reach else ()
-    labels = next((each.labels for each in played if each.name in names), source.suspect if names else {})
+    script = shrunk.schedule.script
     return ShortSchedule(
         failure=example.group.primary,
-        text=write_script(shrunk.schedule.script) if shrunk.schedule.script.faults else "",
+        text=write_script(script) if script.faults else "",
         options={},
         size=str(shrunk.schedule),
         failed=shrunk.rate.failed,
         runs=shrunk.rate.runs,
         recipe=shrunk.schedule.recipe,
-        episodes=tuple(names),
+        episodes=tuple(episode_names),
         circumstances=tuple(sorted(common)),
         symptoms=tuple(_symptom_shares(shrunk, triggers.harshest_class(common)).items()),
-        labels=dict(labels) if example.finding.hides_others else {},
+        labels=dict(_labels_to_avoid(source, episode_names)) if example.finding.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
-        needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in shrunk.schedule.script.faults),
+        needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in script.faults),
         specific=None if example.failure == example.group.primary else example.failure,
     )

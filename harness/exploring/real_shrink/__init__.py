@@ -1,8 +1,11 @@
 """Shrinks a failing run on real nodes, where a trial takes many seconds and may fail only some of the time.
 
+A *candidate* is a smaller version of the run's schedule, and a *trial* is one run of a candidate.
+
 search.py          finds a failing candidate, reduces it within a time budget, and measures how often it fails
-recording.py       the faults of the stored run by role, ranked by how likely each is to have caused the failure
-candidate.py       a selection of those faults on a compressed timeline
-episode_search.py  for a dense schedule, a selection of its episodes, repeated
-trials.py          which trials count, and the file that repeats one
+recording.py       reads the faults of the stored run, and ranks them by how likely each is to have caused the failure
+candidate.py       candidates that select some of those faults, on a compressed timeline
+episodes.py        divides a schedule with conditions into episodes
+episode_search.py  candidates that select and repeat some of those episodes
+trials.py          decides which trials show the failure, and writes the file that repeats one
 """

@@ -1,6 +1,11 @@
-"""Candidates for shrinking: some of a run's faults, on a timeline that is compressed around them.
+"""The candidates for shrinking a run on real nodes, and the schedules that they stand for.
 
-Starting a cluster costs more than a few seconds of faults, so the first guesses give a suspect ample time to act, and
+A candidate is a `FaultSelection`, which says what to keep of a `Recording`. `schedule_of` turns it into the `Schedule`
+that a trial runs. There are two sorts. If the run consists of episodes, a candidate repeats some of those
+(episode_search.py). Otherwise it has some of the faults, and the time between them is compressed; `TimelineCandidates`
+proposes those.
+
+Starting a cluster costs more than a few seconds of faults. So the first guesses give a fault ample time to act, and
 only a candidate that has failed is made shorter.
 """
 
@@ -39,11 +44,15 @@ MIN_LENGTH_S: Final = 1.0
 MIN_SAVING: Final = 0.15
 """A shorter candidate is only worth its trials if it saves this share of the time, and at least a second."""
 REPEATS: Final = 3
+"""The usual number of repetitions for a failure that depends on chance."""
 GUESS_ROUNDS: Final = 3
+"""How often the guesses are tried before the shrinker gives up."""
 
 
 @dataclass(frozen=True)
 class FaultSelection:
+    """A candidate: what to keep of a recorded run, and how to change it."""
+
     faults: frozenset[int]
     """Positions in `Recording.faults`."""
     gap_s: float = inf
@@ -54,17 +63,19 @@ class FaultSelection:
     """The recorded time at which the main phase ends."""
     final_restart: bool = False
     by_name: bool = False
+    """True if faults hit the same nodes as in the recording, rather than the nodes with the same roles."""
     removed: frozenset[Setting] = frozenset()
+    """The recorded settings that it does without."""
     pinned: bool = False
-    """True if triggers have their `pinned_steps`."""
+    """True if triggers fire only at the crash point that caused the failure (pinning.py)."""
     relaxed: bool = False
     """True if power failures that were strict lose only what ext4 or XFS can."""
     repeats: int = 1
-    """How often the whole timeline is played."""
+    """How often the faults or the episodes are played."""
     episodes: tuple[int, ...] = ()
     """Positions in `Recording.episodes`. If there are any, they are played instead of `faults`."""
     outage: int | None = None
-    """The position in `Recording.suspect_outages` of what is played instead of `episodes`, with their background."""
+    """A position in `Recording.suspect_outages()`. That outage then replaces all `episodes` but the backgrounds."""
 
 
 @dataclass(frozen=True)
@@ -81,8 +92,9 @@ class Schedule:
 
     @property
     def options(self) -> dict[str, Any]:
-        """A cluster that has failed may wait until the limit, so many episodes do not each get the longest wait."""
+        """The options of a run that plays this schedule."""
         length_s = self.time_limit_s
+        # A cluster that has failed may wait until the limit, so that does not allow for every episode's longest wait.
         limit_s = 2 * length_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, length_s)
         return {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
 
@@ -110,7 +122,7 @@ class Schedule:
 
 
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
-    """Lays out a candidate's faults. Their order and overlaps are those of the recording."""
+    """Returns the schedule that a candidate stands for."""
     lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
     schedule = lay_out(candidate, recording)
     if candidate.relaxed:
@@ -119,25 +131,26 @@ def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
 
 
 def _schedule_of_faults(candidate: FaultSelection, recording: Recording) -> Schedule:
+    """Lays out a candidate's faults. Their order and overlaps are those of the recording."""
     if recording.operations:  # they were written for particular times
         candidate = replace(candidate, gap_s=inf, stretch=1.0)
     end_s = min(candidate.end_s, recording.length_s)
     chosen = [recording.faults[position] for position in sorted(candidate.faults)]
     kept = [fault for fault in chosen if fault.at_s < end_s]
-    faults = [replace(_spelling(fault, kept, candidate), until_s=min(fault.until_s, end_s)) for fault in kept]
+    faults = [replace(_with_targets(fault, kept, candidate), until_s=min(fault.until_s, end_s)) for fault in kept]
     new_time = _time_map(faults, end_s, candidate)
     length_s = max(MIN_LENGTH_S, new_time(end_s))
-    loads = (replace(load, at_s=new_time(load.at_s)) for load in recording.loads if load.at_s < end_s)
+    moved = [replace(fault, at_s=new_time(fault.at_s), until_s=new_time(fault.until_s)) for fault in faults]
+    loads = [replace(load, at_s=new_time(load.at_s)) for load in recording.loads if load.at_s < end_s]
+    repetitions = list(moved)
+    for number in range(1, candidate.repeats):
+        repetitions += [shifted(fault, number * length_s) for fault in moved]
     script = Script(
-        tuple(replace(fault, at_s=new_time(fault.at_s), until_s=new_time(fault.until_s)) for fault in faults),
+        tuple(repetitions),
         tuple(operation for operation in recording.operations if operation.time < length_s * NS),
         tuple(load for load in loads if load.at_s < length_s),
     )
-    if candidate.repeats > 1:
-        shifts_s = [number * length_s for number in range(candidate.repeats)]
-        copies = (shifted(fault, shift_s) for shift_s in shifts_s for fault in script.faults)
-        script, length_s = replace(script, faults=tuple(copies)), round(candidate.repeats * length_s, 2)
-    return Schedule(script, length_s, candidate.final_restart, candidate.removed)
+    return Schedule(script, round(candidate.repeats * length_s, 2), candidate.final_restart, candidate.removed)
 
 
 def episodes_of(candidate: FaultSelection, recording: Recording) -> list[ScriptedEpisode]:
@@ -159,42 +172,46 @@ def _schedule_of_episodes(candidate: FaultSelection, recording: Recording) -> Sc
 
 
 def repeated(candidate: FaultSelection, recording: Recording, times: int = REPEATS) -> FaultSelection:
-    """Gives a failure that depends on chance, such as on the winner of an election, several chances in one run."""
+    """Returns a candidate with few faults played several times, for a failure that depends on chance."""
     is_small = 0 < len(candidate.faults) <= REPEATS and not recording.operations
     return replace(candidate, repeats=times) if is_small else candidate
 
 
-def _spelling(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: FaultSelection) -> ScriptedFault:
+def _with_targets(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: FaultSelection) -> ScriptedFault:
     """Returns the fault with its targets given by name or by role, as the candidate requires."""
     if candidate.pinned and fault.pinned_steps:
         return replace(fault.by_name, exact={STEPS: fault.pinned_steps})
     if candidate.by_name:
         return fault.by_name
+    # During another fault there may be no leader, and a target that is given by role would then wait for one.
     may_lack_leader = any(other.at_s < fault.at_s < other.until_s for other in kept)
     return fault.as_seen if may_lack_leader else fault.by_role
 
 
 def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: FaultSelection) -> Callable[[float], float]:
-    """Returns the function from recorded times to the candidate's. It keeps the ends of the faults distinct."""
-    old = sorted({0.0, end_s, *(time_s for fault in faults for time_s in (fault.at_s, fault.until_s))})
-    gap_s = candidate.gap_s * (1 if faults else GAPS_WITHOUT_FAULTS)
+    """Returns the piecewise linear function from recorded times to the candidate's times.
 
-    def new_length(begin_s: float, until_s: float) -> float:
-        active = any(fault.at_s <= begin_s < fault.until_s for fault in faults)
-        return (until_s - begin_s) * candidate.stretch if active else min(until_s - begin_s, gap_s)
-
-    lengths_s = [new_length(*period) for period in pairwise(old)]
+    Its corners are the times at which a fault begins or ends. Those that differ stay at least a tick apart."""
+    old_s = sorted({0.0, end_s, *(fault.at_s for fault in faults), *(fault.until_s for fault in faults)})
+    gap_s = candidate.gap_s if faults else candidate.gap_s * GAPS_WITHOUT_FAULTS
+    lengths_s = []
+    for begin_s, until_s in pairwise(old_s):
+        if any(fault.at_s <= begin_s < fault.until_s for fault in faults):
+            lengths_s.append((until_s - begin_s) * candidate.stretch)
+        else:
+            lengths_s.append(min(until_s - begin_s, gap_s))
     digits = 1 if min(lengths_s) >= MIN_FAULT_S else 2  # people will read and edit these times
-    new = [0.0]
+    new_s = [0.0]
     for time_s in accumulate(lengths_s):
-        new.append(max(round(time_s, digits), new[-1] + TICK_S))
+        new_s.append(max(round(time_s, digits), new_s[-1] + TICK_S))
 
-    def new_time(time_s: float) -> float:
-        part = min(bisect_right(old, time_s), len(old) - 1)
-        share = (time_s - old[part - 1]) / (old[part] - old[part - 1])
-        return round(new[part - 1] + share * (new[part] - new[part - 1]), 2)
+    def interpolate(time_s: float) -> float:
+        after = min(bisect_right(old_s, time_s), len(old_s) - 1)
+        before = after - 1
+        share = (time_s - old_s[before]) / (old_s[after] - old_s[before])
+        return round(new_s[before] + share * (new_s[after] - new_s[before]), 2)
 
-    return new_time
+    return interpolate
 
 
 def whole_run(recording: Recording) -> FaultSelection:
@@ -207,7 +224,7 @@ def without_faults(recording: Recording) -> FaultSelection:
 
 
 def _distinct_suspects(recording: Recording) -> list[int]:
-    """Ranks the faults, leaving out each that does the same to the same roles as a likelier one."""
+    """Returns the positions of the faults, likeliest first, with only one for each kind of fault and its targets."""
     first: dict[str, int] = {}
     for position in recording.suspects():
         fault = recording.faults[position].by_role
@@ -216,6 +233,7 @@ def _distinct_suspects(recording: Recording) -> list[int]:
 
 
 def _distinct(candidates: Iterable[FaultSelection], recording: Recording) -> list[FaultSelection]:
+    """Leaves out each candidate that has the same schedule as an earlier one."""
     by_schedule: dict[str, FaultSelection] = {}
     for candidate in candidates:
         by_schedule.setdefault(repr(schedule_of(candidate, recording)), candidate)
@@ -224,7 +242,8 @@ def _distinct(candidates: Iterable[FaultSelection], recording: Recording) -> lis
 
 def with_ample_time(candidate: FaultSelection, recording: Recording) -> FaultSelection:
     """Extends a candidate's faults, unless that would make it longer than the recording."""
-    if not (longest_s := _longest_fault_s(candidate, recording)):
+    longest_s = _longest_fault_s(candidate, recording)
+    if not longest_s:
         return candidate
     longer = replace(candidate, stretch=candidate.stretch * max(AMPLE_STRETCH, AMPLE_FAULT_S / longest_s))
     return longer if schedule_of(longer, recording).time_limit_s <= recording.length_s else candidate
@@ -236,65 +255,78 @@ def _longest_fault_s(candidate: FaultSelection, recording: Recording) -> float:
 
 @dataclass(frozen=True)
 class TimelineCandidates:
-    """The candidates for a run that is not made of episodes. `EpisodeCandidates` has the same methods."""
+    """Proposes candidates for a run that is not made of episodes. `EpisodeCandidates` has the same methods."""
 
     recording: Recording
 
     def guesses(self) -> list[FaultSelection]:
-        """Returns the whole run, and then the likely and cheap candidates.
+        """Returns the candidates to try first: the whole run, and then those that are likely and cheap.
 
-        A subset that passes means nothing until the failure is known to recur."""
+        The whole run comes first, because a part that passes means nothing until the failure is known to recur."""
         recording = self.recording
         whole, suspects = whole_run(recording), _distinct_suspects(recording)
-        alone = [FaultSelection(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
+        single_faults = [FaultSelection(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
         pinnable = {position for position, fault in enumerate(recording.faults) if fault.pinned_steps}
-        aimed = [each for each in alone if each.faults & pinnable]
-        ordered = [whole, *(replace(each, pinned=True) for each in aimed)]
-        ordered += [with_ample_time(candidate, recording) for candidate in alone]
-        ordered.append(without_faults(recording))
-        if alone:
-            ordered.append(replace(alone[0], final_restart=recording.final_restart))
-            ordered += [FaultSelection(recording.with_outages(suspects[:2]), GAP_S), repeated(alone[0], recording)]
-        ordered.append(replace(whole, by_name=True))  # the failure may depend on a particular node
-        return _distinct(ordered, recording) * GUESS_ROUNDS
+        guesses = [whole]
+        guesses += [replace(each, pinned=True) for each in single_faults if each.faults & pinnable]
+        guesses += [with_ample_time(each, recording) for each in single_faults]
+        guesses.append(without_faults(recording))
+        if single_faults:
+            likeliest = single_faults[0]
+            guesses.append(replace(likeliest, final_restart=recording.final_restart))
+            guesses.append(FaultSelection(recording.with_outages(suspects[:2]), GAP_S))
+            guesses.append(repeated(likeliest, recording))
+        guesses.append(replace(whole, by_name=True))  # the failure may depend on a particular node
+        return _distinct(guesses, recording) * GUESS_ROUNDS
 
     def parts(self, candidate: FaultSelection) -> list[int]:
-        """Returns what may be removed from a candidate, the likeliest cause first."""
+        """Returns the positions of a candidate's faults, the likeliest cause first."""
         return [position for position in self.recording.suspects() if position in candidate.faults]
 
     def with_only(self, candidate: FaultSelection, parts: Sequence[int], attempt: int) -> FaultSelection | None:
-        """Returns None if these parts are not worth a trial."""
-        gap_s = candidate.gap_s if attempt else min(candidate.gap_s, WIDE_GAP_S)
-        is_complete = self.recording.with_outages(parts) == {*parts}
-        return replace(candidate, faults=frozenset(parts), gap_s=gap_s) if is_complete else None
+        """Returns a candidate with only these faults, or None if a trigger among them needs one of the others.
+
+        The first attempt also shortens long gaps."""
+        if self.recording.with_outages(parts) != set(parts):
+            return None
+        gap_s = min(candidate.gap_s, WIDE_GAP_S) if attempt == 0 else candidate.gap_s
+        return replace(candidate, faults=frozenset(parts), gap_s=gap_s)
 
     def shorter(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
-        """Yields the candidates with the same faults that take notably less time, shortest first."""
-        recording = self.recording
-        length_s = schedule_of(candidate, recording).time_limit_s
-        gaps_s = (GAP_S, WIDE_GAP_S) if candidate.gap_s == inf else (max(MIN_GAP_S, candidate.gap_s / 2),)
-        halves = (0.5,) if _longest_fault_s(candidate, recording) >= 2 * MIN_FAULT_S else ()
-        options = [
-            replace(candidate, gap_s=gap_s, stretch=candidate.stretch * factor)
-            for gap_s in (*gaps_s, candidate.gap_s)
-            for factor in (*halves, 1.0)
-        ]
-        if candidate.gap_s == inf or recording.operations:
-            last_s = max((recording.faults[position].until_s for position in candidate.faults), default=0.0)
-            options.append(replace(candidate, end_s=max(last_s + GAP_S, min(candidate.end_s, recording.length_s) / 2)))
-        lengths_s = {option: schedule_of(option, recording).time_limit_s for option in _distinct(options, recording)}
+        """Yields the candidates with the same faults that take notably less time."""
         if candidate.repeats > 1:
             yield replace(candidate, repeats=1)
         if candidate.final_restart:
             yield replace(candidate, final_restart=False)
-        for option in sorted(lengths_s, key=lengths_s.__getitem__):
-            if length_s - lengths_s[option] >= max(MIN_LENGTH_S, MIN_SAVING * length_s):
-                yield option
+        length_s = self._length_s(candidate)
+        for compressed in sorted(_distinct(self._compressions(candidate), self.recording), key=self._length_s):
+            if length_s - self._length_s(compressed) >= max(MIN_LENGTH_S, MIN_SAVING * length_s):
+                yield compressed
+
+    def _compressions(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
+        """Yields a candidate with shorter gaps, with faults of half the length, with both, and with an earlier end."""
+        recording = self.recording
+        has_recorded_gaps = candidate.gap_s == inf
+        shorter_gaps_s = (GAP_S, WIDE_GAP_S) if has_recorded_gaps else (max(MIN_GAP_S, candidate.gap_s / 2),)
+        for gap_s in (*shorter_gaps_s, candidate.gap_s):
+            if _longest_fault_s(candidate, recording) >= 2 * MIN_FAULT_S:
+                yield replace(candidate, gap_s=gap_s, stretch=candidate.stretch / 2)
+            yield replace(candidate, gap_s=gap_s)
+        if has_recorded_gaps or recording.operations:
+            last_fault_s = max((recording.faults[position].until_s for position in candidate.faults), default=0.0)
+            half_s = min(candidate.end_s, recording.length_s) / 2
+            yield replace(candidate, end_s=max(last_fault_s + GAP_S, half_s))
+
+    def _length_s(self, candidate: FaultSelection) -> float:
+        return schedule_of(candidate, self.recording).time_limit_s
 
     def more_reliable(self, accepted: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
         """Yields ever larger candidates that may fail more often than the last one that was accepted."""
         best = accepted[-1]
-        longest = next(each for each in accepted if each.faults == best.faults)
-        yield from (repeated(best, self.recording), longest, with_ample_time(longest, self.recording))
-        yield from (repeated(best, self.recording, REPEATS**power) for power in (2, 3))
+        before_shortening = next(each for each in accepted if each.faults == best.faults)
+        yield repeated(best, self.recording)
+        yield before_shortening
+        yield with_ample_time(before_shortening, self.recording)
+        yield repeated(best, self.recording, REPEATS**2)
+        yield repeated(best, self.recording, REPEATS**3)
         yield from reversed(accepted)

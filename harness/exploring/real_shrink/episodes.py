@@ -1,10 +1,16 @@
-"""Divides a schedule with conditions into episodes, and plays any sequence of them back to back."""
+"""Divides a schedule with conditions into episodes, and builds a schedule from any sequence of them.
+
+An episode is a group of faults that make one experiment. In a schedule that a search has written, the first fault of
+each episode has the episode's name. In any other, faults that overlap form an episode. A fault that lasts throughout
+many episodes, such as slow links, is a *background*.
+"""
 
 from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
+from itertools import zip_longest
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import ABSENCES, Effect, Effects
@@ -20,7 +26,7 @@ from raftstorm.harness.schedules.timeline import TimedCommand
 RESUMED_S: Final = 1.0
 """An episode goes on for this long after it has restored the load, and so does a single outage after its end."""
 MAX_OVERLAPPED: Final = 4
-"""In a schedule without labels, a fault that outlasts more faults than this is a background to their episodes."""
+"""In a schedule without episode names, a fault that outlasts more faults than this is a background."""
 _VERBS: Final = {Effect.LOSES_UNSYNCED_DATA: "power off", Effect.CUTS_LINKS: "isolate"}
 _VICTIMS: Final = {
     "all": "all nodes",
@@ -33,60 +39,103 @@ _VICTIMS: Final = {
 
 class ScriptedEpisode(NamedTuple):
     kind: str
+    """Its name, or else a description of its faults. Episodes of the same kind can replace each other."""
     faults: tuple[ScriptedFault, ...]
-    """Each has its id in the recorded run as its note."""
+    """The `note` of each is its id in the recorded run, such as "f3"."""
     length_s: float
     """The time on the schedule's clock until the next episode."""
     is_background: bool = False
     took_s: float = 1.0
     """The time that it took in the recorded run, with its waits."""
     loads: tuple[TimedCommand, ...] = ()
+    """Its changes of the request rate. Each is followed by one that restores the rate."""
 
     @property
     def start_s(self) -> float:
         return min([self.faults[0].at_s, *(load.at_s for load in self.loads)])
 
 
+class _Grouping(NamedTuple):
+    episodes: list[list[ScriptedFault]]
+    backgrounds: list[ScriptedFault]
+
+
 def split_episodes(script: Script) -> list[ScriptedEpisode]:
-    """A label begins an episode. Without labels, faults that overlap form one, whose kind is what they do to whom."""
+    """Returns a script's episodes in their order, and then one for each background."""
     ordered = sorted(script.faults, key=lambda fault: fault.at_s)
-    is_labelled = any(fault.episode for fault in ordered)
-    groups: list[list[ScriptedFault]] = []
-    backgrounds = []
-    for number, scripted in enumerate(ordered, start=1):
-        fault = replace(scripted, note=f"f{number}")
-        outlasted = sum(each.until_s <= fault.until_s for each in ordered[number:])
-        precedes_all_labels = is_labelled and not groups and not fault.episode and outlasted == len(ordered[number:])
-        if precedes_all_labels or (not is_labelled and outlasted > MAX_OVERLAPPED):
-            backgrounds.append(ScriptedEpisode(f"{_describe(fault)} throughout", (fault,), 0.0, is_background=True))
-        elif groups and not fault.episode and (is_labelled or fault.at_s < _end_s(groups[-1])):
-            groups[-1].append(fault)
-        else:
-            groups.append([fault])
-    episodes = []
-    for faults in groups:
-        kind = faults[0].episode or " and ".join(dict.fromkeys(map(_describe, faults)))
-        episodes.append(ScriptedEpisode(kind, tuple(faults), 0.0))
-    if is_labelled:
+    faults = [replace(fault, note=f"f{number}") for number, fault in enumerate(ordered, start=1)]
+    has_names = any(fault.episode for fault in faults)
+    grouping = _group_by_name(faults) if has_names else _group_by_overlap(faults)
+    episodes = [ScriptedEpisode(_kind_of(group), tuple(group), 0.0) for group in grouping.episodes]
+    if has_names:
         _add_loads(episodes, loads_of(script))
-    for position, episode in enumerate(episodes):
+    backgrounds = [
+        ScriptedEpisode(f"{_describe(fault)} throughout", (fault,), 0.0, is_background=True)
+        for fault in grouping.backgrounds
+    ]
+    return _with_lengths(episodes) + backgrounds
+
+
+def _group_by_name(faults: Sequence[ScriptedFault]) -> _Grouping:
+    """Begins an episode at each named fault. A fault before the first is a background if it outlasts all others."""
+    episodes: list[list[ScriptedFault]] = []
+    backgrounds = []
+    for position, fault in enumerate(faults):
+        if episodes and not fault.episode:
+            episodes[-1].append(fault)
+        elif not fault.episode and fault.until_s >= _end_s(faults[position:]):
+            backgrounds.append(fault)
+        else:
+            episodes.append([fault])
+    return _Grouping(episodes, backgrounds)
+
+
+def _group_by_overlap(faults: Sequence[ScriptedFault]) -> _Grouping:
+    episodes: list[list[ScriptedFault]] = []
+    backgrounds = []
+    for position, fault in enumerate(faults):
+        outlasted = [later for later in faults[position + 1 :] if later.until_s <= fault.until_s]
+        if len(outlasted) > MAX_OVERLAPPED:
+            backgrounds.append(fault)
+        elif episodes and fault.at_s < _end_s(episodes[-1]):
+            episodes[-1].append(fault)
+        else:
+            episodes.append([fault])
+    return _Grouping(episodes, backgrounds)
+
+
+def _kind_of(faults: Sequence[ScriptedFault]) -> str:
+    return faults[0].episode or " and ".join(dict.fromkeys(map(_describe, faults)))
+
+
+def _with_lengths(episodes: Sequence[ScriptedEpisode]) -> list[ScriptedEpisode]:
+    """Lets each episode last until its faults are healed, its load has resumed, and the next episode begins."""
+    measured = []
+    for episode, following in zip_longest(episodes, episodes[1:]):
         ends_s = [_end_s(episode.faults) + TICK_S, *(load.at_s + RESUMED_S for load in episode.loads)]
-        if position + 1 < len(episodes):
-            ends_s.append(episodes[position + 1].start_s)
-        episodes[position] = episode._replace(length_s=max(ends_s) - episode.start_s)
-    return episodes + backgrounds
+        if following is not None:
+            ends_s.append(following.start_s)
+        measured.append(episode._replace(length_s=max(ends_s) - episode.start_s))
+    return measured
 
 
 def loads_of(script: Script) -> list[TimedCommand]:
-    return sorted((each for each in script.timed_commands if isinstance(each.command, Load)), key=lambda e: e.at_s)
+    loads = [each for each in script.timed_commands if isinstance(each.command, Load)]
+    return sorted(loads, key=lambda load: load.at_s)
+
+
+def _load_periods(loads: Sequence[TimedCommand]) -> Iterable[tuple[TimedCommand, TimedCommand]]:
+    """Pairs each change of the request rate with the command that restores it."""
+    return zip(loads[::2], loads[1::2], strict=False)
 
 
 def _add_loads(episodes: list[ScriptedEpisode], loads: Sequence[TimedCommand]) -> None:
-    """An episode of a search may change the load, even before its first fault, and then restores it."""
-    for change, restoration in zip(loads[::2], loads[1::2], strict=False):
-        if owners := [at for at, each in enumerate(episodes) if each.faults[0].at_s <= restoration.at_s]:
-            owner = episodes[owners[-1]]
-            episodes[owners[-1]] = owner._replace(loads=(*owner.loads, change, restoration))
+    """Gives each change of the rate to the episode that restores it. The change may precede its first fault."""
+    for change, restoration in _load_periods(loads):
+        begun = [position for position, each in enumerate(episodes) if each.faults[0].at_s <= restoration.at_s]
+        if begun:
+            owner = episodes[begun[-1]]
+            episodes[begun[-1]] = owner._replace(loads=(*owner.loads, change, restoration))
 
 
 def _end_s(faults: Iterable[ScriptedFault]) -> float:
@@ -94,7 +143,7 @@ def _end_s(faults: Iterable[ScriptedFault]) -> float:
 
 
 def _describe(fault: ScriptedFault) -> str:
-    """Leaves out what differs between episodes of one kind: durations, and the numbers of nodes and followers."""
+    """Says what a fault does to whom, without what varies within one kind: durations and the numbers of nodes."""
     details = fault.exact or {}
     if STEPS in details:
         return ", ".join(dict.fromkeys(f"{step.get('do')} on {step.get('on')}" for step in details[STEPS]))
@@ -108,38 +157,50 @@ def _describe(fault: ScriptedFault) -> str:
 
 
 def outage_alone(
-    episode: ScriptedEpisode, note: str, lasted_s: float, effects: Mapping[str, Effects]
+    episode: ScriptedEpisode, fault_id: str, lasted_s: float, effects: Mapping[str, Effects]
 ) -> ScriptedEpisode | None:
-    """Returns an episode with only one fault of another, if that fault takes a node or a role away."""
-    [fault] = (each for each in episode.faults if each.note == note)
-    details = fault.exact or {}
-    groups = details.get("groups") or [details.get("nodes") or [fault.variant]]
-    is_outage = not {Effect.STOPS_PROCESS, *ABSENCES}.isdisjoint(effects.get(fault.kind, ()))
-    has_one_target = len(groups) == 1 and len(groups[0]) == 1
-    if not is_outage or len(episode.faults) == 1 or not has_one_target:
-        return None
-    [[target]] = groups
-    if not target:
+    """Returns a new episode with just one of an episode's faults, which lasted `lasted_s` in the recorded run.
+
+    Returns None if the episode has no other fault, or unless this one takes a single node or role away."""
+    [fault] = (each for each in episode.faults if each.note == fault_id)
+    is_outage = any(effect in effects.get(fault.kind, ()) for effect in (Effect.STOPS_PROCESS, *ABSENCES))
+    target = _single_target(fault)
+    if not is_outage or not target or len(episode.faults) == 1:
         return None
     victim = _VICTIMS.get(target) or re.sub(r"follower-\d+", "a follower", target)
     writes = fault.end_when.writes if fault.end_when else 0
-    kind = f"{_verb(fault.kind, effects)} {victim}" + (f" for {plural(writes, 'write')}" if writes else "")
+    duration = f" for {plural(writes, 'write')}" if writes else ""
     loads: list[TimedCommand] = []
-    for change, restoration in zip(episode.loads[::2], episode.loads[1::2], strict=False):
+    for change, restoration in _load_periods(episode.loads):
         if change.at_s <= fault.until_s and fault.at_s <= restoration.at_s:
             loads += [change, restoration]
-    alone = ScriptedEpisode(kind, (replace(fault, begin_when=episode.faults[0].begin_when),), 0.0, loads=tuple(loads))
-    length_s = max([fault.until_s, *(load.at_s for load in loads)]) + RESUMED_S - alone.start_s
-    return alone._replace(length_s=length_s, took_s=max(length_s, lasted_s + RESUMED_S))
+    load_times_s = [load.at_s for load in loads]
+    length_s = max([fault.until_s, *load_times_s]) + RESUMED_S - min([fault.at_s, *load_times_s])
+    return ScriptedEpisode(
+        kind=f"{_verb(fault.kind, effects)} {victim}{duration}",
+        faults=(replace(fault, begin_when=episode.faults[0].begin_when),),
+        length_s=length_s,
+        took_s=max(length_s, lasted_s + RESUMED_S),
+        loads=tuple(loads),
+    )
+
+
+def _single_target(fault: ScriptedFault) -> str | None:
+    """Returns the one node or role that a fault names, or its variant if it names none. None if it has several."""
+    details = fault.exact or {}
+    groups = details.get("groups") or [details.get("nodes") or [fault.variant]]
+    return groups[0][0] if len(groups) == 1 and len(groups[0]) == 1 else None
 
 
 def crash_as(
-    episode: ScriptedEpisode, note: str, variants: Mapping[str, str], effects: Mapping[str, Effects]
+    episode: ScriptedEpisode, fault_id: str, variants: Mapping[str, str], effects: Mapping[str, Effects]
 ) -> ScriptedEpisode | None:
-    """Returns an episode with only the crash that a fault of this one causes, in the variant for its kind."""
-    [fault] = (each for each in episode.faults if each.note == note)
-    actions = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
-    kind = next((each for each in actions if each in variants and Effect.STOPS_PROCESS in effects.get(each, ())), None)
+    """Returns a new episode with just the crash that one of an episode's faults causes, in another variant.
+
+    `variants` has the variant for each kind of crash. Returns None if it has none, or the fault already has it."""
+    [fault] = (each for each in episode.faults if each.note == fault_id)
+    kinds = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
+    kind = next((each for each in kinds if each in variants and Effect.STOPS_PROCESS in effects.get(each, ())), None)
     if kind is None or fault.variant == variants[kind]:
         return None
     ready, variant = episode.faults[0].begin_when, variants[kind]
@@ -152,7 +213,7 @@ def _verb(kind: str, effects: Mapping[str, Effects]) -> str:
 
 
 def play(episodes: Sequence[ScriptedEpisode]) -> tuple[Script, float]:
-    """Returns the script, and its length on the schedule's clock."""
+    """Returns the script that plays these episodes back to back, and its length on the schedule's clock."""
     faults, loads, clock_s = [], [], START_S
     for episode in episodes:
         if not episode.is_background:

@@ -2,9 +2,12 @@
 
     try guesses -> remove faults -> shorten -> measure on fresh runs -> remove settings
 
-One failure proves that a candidate can fail, but one pass proves little, so candidates get several trials. The search
-selects lucky candidates, so its own trials never count towards the rate. If the measured rate is low, the last step
-probably went too far, and a longer candidate is measured instead.
+Each step proposes candidates (candidate.py), runs trials of them, and *accepts* one that fails as the best so far. One
+failure proves that a candidate can fail, but one pass proves little, so candidates get several trials.
+
+This favours candidates that were lucky, so the failure rate is *measured* in separate trials at the end. If the rate is
+low, the last step probably went too far, and a longer candidate is measured instead. The earlier steps *reserve* time
+for one or two such measurements.
 """
 
 from __future__ import annotations
@@ -34,14 +37,16 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
 from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeCandidates
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without
-from raftstorm.harness.exploring.real_shrink.trials import Target, Trial
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target
 
 MAX_ATTEMPTS: Final = 4
 """The most trials that a subset of the faults gets."""
 CONFIRMATIONS: Final = 2
 """A shorter candidate must fail this many times in a row. A few seconds are not worth a less reliable test."""
 RELIABLE_SHARE: Final = 0.75
+"""A candidate is reliable if it fails in this share of its measured runs."""
 MAX_MEASUREMENTS: Final = 6
+"""The most candidates that are measured."""
 MAX_CONSECUTIVE_ERRORS: Final = 2
 
 STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
@@ -65,19 +70,30 @@ class Rate(NamedTuple):
 
 
 class Shrunk(NamedTuple):
+    """The result of shrinking."""
+
     schedule: Schedule
     rate: Rate
-    example: Trial
+    example: FinishedTrial
     """A trial of the schedule that showed the failure."""
-    trials: Sequence[Trial]
+    trials: Sequence[FinishedTrial]
     """All trials of the schedule."""
     needs_strict_power: bool
     """True if the schedule has passed with power failures that lose only what ext4 or XFS can."""
 
 
+class _Result(NamedTuple):
+    candidate: FaultSelection
+    trial: FinishedTrial
+
+
+def _conclusive(trials: Iterable[FinishedTrial]) -> list[FinishedTrial]:
+    return [trial for trial in trials if trial.outcome.verdict is not Verdict.UNKNOWN]
+
+
 @dataclass
 class RealShrinker:
-    """Runs variants of `template`, and stores those that do not pass in `folder`."""
+    """Shrinks one `recording`. Each trial is `template` with another schedule, and is kept in `folder` if it fails."""
 
     runner: RealTrials
     template: RealTrial
@@ -96,17 +112,18 @@ class RealShrinker:
 
     def __post_init__(self) -> None:
         recording = self.recording
-        self.trials: list[Trial] = []
+        self.trials: list[FinishedTrial] = []
         self.errors: list[str] = []
-        """Why the trials since the last one that could run could not."""
+        """The errors of the latest trials, if they could not run. One that does run clears them."""
         self._candidates = (
             EpisodeCandidates(recording, self.trial_s) if recording.episodes else TimelineCandidates(recording)
         )
-        self._trials_of: dict[FaultSelection, list[Trial]] = defaultdict(list)
-        self._measured: dict[FaultSelection, list[Trial]] = defaultdict(list)
+        self._trials_of: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
+        self._measured: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
+        """Those trials of each candidate that count towards its rate."""
         self._accepted: list[FaultSelection] = []
         """Candidates that have failed, each smaller than the one before."""
-        self._needs_strict_power = self._interrupted = self._out_of_time = False
+        self._passed_without_strict_power = self._interrupted = self._out_of_time = False
 
     @property
     def caveat(self) -> str | None:
@@ -121,17 +138,16 @@ class RealShrinker:
     def attempts(self) -> str:
         """Says what was tried, if no trial showed the failure."""
         whole = whole_run(self.recording)
-        outcomes = [trial.outcome for each in (whole, replace(whole, by_name=True)) for trial in self._trials_of[each]]
-        conclusive = sum(outcome.verdict is not Verdict.UNKNOWN for outcome in outcomes)
-        parts = sum(map(len, self._trials_of.values())) - len(outcomes)
-        if outcomes and not conclusive:
-            reason = next(iter(outcomes[-1].reasons), "")
-            return f"the whole schedule was inconclusive in {plural(len(outcomes), 'run')} ({reason})"
-        if conclusive:
-            others = f", or in {plural(parts, 'run')} of parts of it" if parts else ""
-            return f"its failure did not recur in {plural(conclusive, 'run')} of the whole schedule{others}"
-        if parts:
-            return f"the whole schedule was never run, and {plural(parts, 'run')} of parts of it did not fail alike"
+        of_whole = self._trials_of[whole] + self._trials_of[replace(whole, by_name=True)]
+        of_parts = sum(map(len, self._trials_of.values())) - len(of_whole)
+        if conclusive := _conclusive(of_whole):
+            parts = f", or in {plural(of_parts, 'run')} of parts of it" if of_parts else ""
+            return f"its failure did not recur in {plural(len(conclusive), 'run')} of the whole schedule{parts}"
+        if of_whole:
+            reason = next(iter(of_whole[-1].outcome.reasons), "")
+            return f"the whole schedule was inconclusive in {plural(len(of_whole), 'run')} ({reason})"
+        if of_parts:
+            return f"the whole schedule was never run, and {plural(of_parts, 'run')} of parts of it did not fail alike"
         return "no trial was completed"
 
     def shrink(self) -> Shrunk | None:
@@ -149,12 +165,14 @@ class RealShrinker:
         if not self._accepted:
             return None
         best = self._chosen()
-        rate, example = self._rate(best), next(each for each in reversed(self._trials_of[best]) if each.reproductions)
-        # A schedule that seldom fails may have passed by chance.
-        needs_strict_power = self._needs_strict_power and 2 * rate.failed > rate.runs
-        return Shrunk(example.schedule, rate, example, self._trials_of[best], needs_strict_power)
+        rate, trials = self._rate(best), self._trials_of[best]
+        example = [each for each in trials if each.reproductions][-1]
+        # A schedule that seldom fails may have passed with the milder power failures by chance.
+        needs_strict_power = self._passed_without_strict_power and rate.failed > rate.runs / 2
+        return Shrunk(example.schedule, rate, example, trials, needs_strict_power)
 
     def _reproduce(self) -> bool:
+        """Tries the guesses until one fails, and returns whether one did."""
         self.progress.begin("reproducing")
         guesses = [*self._candidates.guesses()]
         if not self._accept_first_failure(guesses):
@@ -170,29 +188,31 @@ class RealShrinker:
         return len(self._schedule(candidate).script.faults) < len(self._schedule(self._best).script.faults)
 
     def _remove_faults(self) -> None:
-        def first_failing(subsets: Sequence[Sequence[int]]) -> int | None:
-            """Gives each subset one trial before any gets a second. A failure that was hard to get earns more."""
-            best = self._best
-            for attempt in range(min(MAX_ATTEMPTS, len(self._trials_of[best]) + 1)):
-                candidates = [self._candidates.with_only(best, subset, attempt) for subset in subsets]
-                due = [each for each in candidates if each and len(self._trials_of[each]) <= attempt]
-                if self._accept_first_failure(due, reserve=1):
-                    return candidates.index(self._best)
-            return None
+        # `minimize` removes parts from the front first, so the likeliest causes go to the back.
+        minimize(self._candidates.parts(self._best)[::-1], lambda _, subsets: self._first_failing_parts(list(subsets)))
 
-        # The first half is removed first, so the likeliest parts go last.
-        minimize(self._candidates.parts(self._best)[::-1], lambda _, subsets: first_failing([*subsets]))
+    def _first_failing_parts(self, subsets: Sequence[Sequence[int]]) -> int | None:
+        """Accepts the first of these subsets of the best candidate's parts that fails, and returns its index.
+
+        Each subset gets one trial before any gets a second. The more trials the best one needed, the more they get."""
+        best = self._best
+        for attempt in range(min(MAX_ATTEMPTS, len(self._trials_of[best]) + 1)):
+            candidates = [self._candidates.with_only(best, subset, attempt) for subset in subsets]
+            due = [each for each in candidates if each and len(self._trials_of[each]) <= attempt]
+            if self._accept_first_failure(due, reserve=1):
+                return candidates.index(self._best)
+        return None
 
     def _relax_power(self) -> None:
         """Finds out whether a failure needs power failures that lose more than Linux's file systems can."""
+        if not self._schedule(self._best).script.has_strict_power:
+            return
         relaxed = replace(self._best, relaxed=True)
-        is_strict = self._schedule(self._best).script.has_strict_power
-        if is_strict and not self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserve=1):
-            passes = sum(each.outcome.verdict is not Verdict.UNKNOWN for each in self._trials_of[relaxed])
-            self._needs_strict_power = passes >= CONFIRMATIONS
+        if not self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserve=1):
+            self._passed_without_strict_power = len(_conclusive(self._trials_of[relaxed])) >= CONFIRMATIONS
 
     def _shorten(self) -> None:
-        """Reserves time for two measurements, since a shorter candidate may turn out to be unreliable."""
+        """Accepts ever shorter candidates. It reserves two measurements, since the shortest may prove unreliable."""
         self.progress.begin("reducing time")
         while self._schedule(self._best).time_limit_s > self.short_enough_s:
             untried = (each for each in self._candidates.shorter(self._best) if not self._trials_of[each])
@@ -200,59 +220,65 @@ class RealShrinker:
                 return
 
     def _measure(self) -> None:
-        finalists = [*dict.fromkeys([self._best, *self._candidates.more_reliable(self._accepted)])][:MAX_MEASUREMENTS]
+        """Measures the best candidate, and then ever larger ones until one is reliable or the time is up."""
+        larger = self._candidates.more_reliable(self._accepted)
+        finalists = list(dict.fromkeys([self._best, *larger]))[:MAX_MEASUREMENTS]
         for candidate, fallback in zip_longest(finalists, finalists[1:]):
             if self._measured and not self._has_time(self._measurement_s(candidate)):
                 break
             self._measure_one(candidate, fallback)
             if self._is_reliable(candidate):
                 return
-        self._measure_one(self._chosen())
+        self._measure_one(self._chosen())  # its measurement may have been cut short
 
     def _measure_one(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
         self.progress.begin("measuring")
         for batch in self._run([candidate] * (self.measured_runs - self._rate(candidate).runs)):
-            self._measured[candidate] += [trial for _, trial in batch]
+            self._measured[candidate] += [each.trial for each in batch]
             rate = self._rate(candidate)
-            is_hopeless = rate.runs - rate.failed > (1 - RELIABLE_SHARE) * self.measured_runs
-            if is_hopeless and fallback and self._has_time(self._measurement_s(fallback)):
+            cannot_become_reliable = rate.runs - rate.failed > (1 - RELIABLE_SHARE) * self.measured_runs
+            if cannot_become_reliable and fallback and self._has_time(self._measurement_s(fallback)):
                 return
 
     def _remove_settings(self) -> None:
-        """Settings get only the time that is left, and stay unless the test is still reliable without them."""
+        """Removes settings from a reliable candidate in the time that is left, and measures the result."""
+        chosen = self._chosen()
+        if not self._is_reliable(chosen):
+            return
+        self.progress.begin("reducing settings")
+        self._accept(chosen)
+        remaining = [each for each in self.recording.settings if each not in chosen.removed]
+        minimize(remaining, lambda _, subsets: self._first_failing_settings(subsets))
+        self._measure_one(self._best)
 
-        def first_failing(subsets: Iterable[Sequence[Setting]]) -> int | None:
-            for index, kept in enumerate(subsets):
-                candidate = replace(self._best, removed=frozenset(self.recording.settings) - frozenset(kept))
-                if self._accept_if_it_always_fails(candidate, reserve=1):
-                    return index
-            return None
-
-        if self._is_reliable(reliable := self._chosen()):
-            self.progress.begin("reducing settings")
-            self._accept(reliable)
-            remaining = [each for each in self.recording.settings if each not in reliable.removed]
-            minimize(remaining, lambda _, subsets: first_failing(subsets))
-            self._measure_one(self._best)
+    def _first_failing_settings(self, subsets: Iterable[Sequence[Setting]]) -> int | None:
+        """Accepts the first of these subsets of the settings with which the best candidate fails. Returns its index."""
+        for index, kept in enumerate(subsets):
+            candidate = replace(self._best, removed=frozenset(self.recording.settings) - frozenset(kept))
+            if self._accept_if_it_always_fails(candidate, reserve=1):
+                return index
+        return None
 
     def _chosen(self) -> FaultSelection:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
         candidates = [self._best, *self._measured]
-        if reliable := [*filter(self._is_reliable, candidates)]:
-            return reliable[0]
+        for candidate in candidates:
+            if self._is_reliable(candidate):
+                return candidate
         chosen = max(candidates, key=lambda each: self._rate(each).failed)
-        # Fewer repetitions were a step too far.
-        longer = [each for each in self._accepted if replace(each, repeats=chosen.repeats) == chosen]
-        return max([chosen, *longer], key=lambda each: each.repeats)
+        # It is unreliable, so any repetitions that shortening has removed from it are put back.
+        with_other_repeats = [each for each in self._accepted if replace(each, repeats=chosen.repeats) == chosen]
+        return max([chosen, *with_other_repeats], key=lambda each: each.repeats)
 
     def _is_reliable(self, candidate: FaultSelection) -> bool:
         return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
 
     def _rate(self, candidate: FaultSelection) -> Rate:
         trials = self._measured.get(candidate, [])
-        unknown = sum(each.outcome.verdict is Verdict.UNKNOWN and not each.reproductions for each in trials)
-        return Rate(sum(bool(each.reproductions) for each in trials), len(trials), unknown)
+        others = [each for each in trials if not each.reproductions]
+        inconclusive = len(others) - len(_conclusive(others))
+        return Rate(failed=len(trials) - len(others), runs=len(trials), inconclusive=inconclusive)
 
     @property
     def _best(self) -> FaultSelection:
@@ -266,57 +292,63 @@ class RealShrinker:
         self.progress.status = lambda: [*self.runner.status(), f"smallest so far: {self._schedule(candidate)}"]
 
     def _accept_first_failure(self, candidates: Sequence[FaultSelection], *, reserve: int = 0) -> bool:
-        """Accepts a candidate from the first batch with a failure, and returns whether there was one.
-
-        It prefers fewer episodes, and then a trial without other failures, which could not be told apart."""
+        """Accepts a candidate from the first batch with a failure, and returns whether there was one."""
         for batch in self._run(candidates, reserve):
-            failing = [(candidate, trial) for candidate, trial in batch if trial.reproductions]
+            failing = [each for each in batch if each.trial.reproductions]
             if failing:
-                costs = [(len(candidate.episodes), bool(trial.other_failures)) for candidate, trial in failing]
-                best, _ = failing[costs.index(min(costs))]
-                self._accept(best)
+                # Fewer episodes are better, and then a trial without other failures, which would blur the result.
+                best = min(failing, key=lambda each: (len(each.candidate.episodes), bool(each.trial.other_failures)))
+                self._accept(best.candidate)
                 return True
         return False
 
     def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserve: int) -> bool:
         failures = 0
         for batch in self._run([candidate] * CONFIRMATIONS, reserve):
-            if not all(trial.reproductions for _, trial in batch):
+            if not all(each.trial.reproductions for each in batch):
                 return False
             failures += len(batch)
-        if failures == CONFIRMATIONS:
-            self._accept(candidate)
-        return failures == CONFIRMATIONS
+        if failures < CONFIRMATIONS:  # some trials did not run
+            return False
+        self._accept(candidate)
+        return True
 
-    def _run(
-        self, candidates: Sequence[FaultSelection], reserve: int = 0
-    ) -> Iterator[list[tuple[FaultSelection, Trial]]]:
-        """Runs the trials that leave time for `reserve` measurements, in batches, while the caller iterates."""
+    def _run(self, candidates: Sequence[FaultSelection], reserve: int = 0) -> Iterator[list[_Result]]:
+        """Runs one trial of each candidate, as many at once as there are jobs, for as long as the caller iterates.
+
+        A candidate is skipped if its trial would not leave time for `reserve` measurements of the best one."""
         while candidates:
-            self._interrupted |= self.progress.interrupted()
+            if self.progress.interrupted():
+                self._interrupted = True
             if self._interrupted or len(self.errors) >= MAX_CONSECUTIVE_ERRORS:
                 return
             reserved_s = reserve * self._measurement_s(self._best) if reserve else 0.0
             fitting = [each for each in candidates if self._has_time(self._cost_s(each) + reserved_s)]
             batch, candidates = fitting[: self.runner.jobs], fitting[self.runner.jobs :]
-            yield self._run_batch(dict(enumerate(batch, start=len(self.trials) + 1)))
+            yield self._run_batch(batch)
 
-    def _run_batch(self, candidates: dict[int, FaultSelection]) -> list[tuple[FaultSelection, Trial]]:
-        """Returns the trials that could run, in their order."""
-        began_s, earlier, completed = self.progress.now_s(), len(self.trials), {}
-        runs = [self._run_of(number, self._schedule(candidate)) for number, candidate in candidates.items()]
+    def _run_batch(self, candidates: Sequence[FaultSelection]) -> list[_Result]:
+        """Returns the results of the trials that could run, in the order of their candidates."""
+        began_s, earlier_trials = self.progress.now_s(), len(self.trials)
+        by_number = dict(enumerate(candidates, start=earlier_trials + 1))
+        runs = [self._run_of(number, self._schedule(candidate)) for number, candidate in by_number.items()]
+        results = []
         for run, outcome in self.runner.run(runs, self.progress.refresh):
-            candidate, path = candidates[run.number], self._path_of(run.number)
-            trial = Trial(run.number, self._schedule(candidate), path, outcome, self.target.reproductions(outcome))
+            candidate, path = by_number[run.number], self._path_of(run.number)
+            schedule = self._schedule(candidate)
+            trial = FinishedTrial(run.number, schedule, path, outcome, self.target.reproductions(outcome))
             self.trials.append(trial)
             self.progress.echo(str(trial))
-            self.errors = [] if outcome.error is None else [*self.errors, outcome.error]
-            if outcome.error is None:
-                completed[trial.number] = candidate, trial
-                self._trials_of[candidate].append(trial)
-                self.overheads_s.append(max(0.0, self.progress.now_s() - began_s - trial.schedule.time_limit_s))
-        self._interrupted |= len(self.trials) < earlier + len(runs)
-        return [completed[number] for number in sorted(completed)]
+            if outcome.error is not None:
+                self.errors.append(outcome.error)
+                continue
+            self.errors.clear()
+            self._trials_of[candidate].append(trial)
+            self.overheads_s.append(max(0.0, self.progress.now_s() - began_s - schedule.time_limit_s))
+            results.append(_Result(candidate, trial))
+        if len(self.trials) < earlier_trials + len(runs):  # a run that is stopped has no outcome
+            self._interrupted = True
+        return sorted(results, key=lambda result: result.trial.number)
 
     def _run_of(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
@@ -334,6 +366,8 @@ class RealShrinker:
         return self._schedule(candidate).time_limit_s + fmean(self.overheads_s or [0.0])
 
     def _has_time(self, seconds: float) -> bool:
-        enough = seconds <= self.progress.time_left_s()
-        self._out_of_time |= not enough
-        return enough
+        """Returns whether something of this length fits. If it does not, the result gets a caveat."""
+        fits = seconds <= self.progress.time_left_s()
+        if not fits:
+            self._out_of_time = True
+        return fits

@@ -1,4 +1,4 @@
-"""The settings of the servers and of the load that a failure may depend on, and the options without some of them."""
+"""The options that shrinking may remove from a run: server parameters, other workloads, and those of the load."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from raftstorm.harness.plugins.system import System
 from raftstorm.harness.run.config.experiment import FAULTS, LOAD, OPTIONS, Experiment, option_flags
 
 FIXED: Final = frozenset({"nemesis", "nemesis-interval", "schedule", "schedule-shape", "final-restart", "read-mode"})
-"""The schedule replaces most of these, and the read mode decides which guarantee is checked."""
+"""These are never removed. The schedule replaces most, and the read mode decides which guarantee is checked."""
 
 
 class Setting(NamedTuple):
@@ -17,20 +17,19 @@ class Setting(NamedTuple):
 
     key: str
     flags: str
+    """The setting as it is written on the command line."""
     item: str | None = None
 
 
 def settings_of(experiment: Experiment, system: System, workload: str) -> list[Setting]:
-    """Lists what shrinking may remove. `workload` shows the failure, and is empty if that concerns the whole run.
-
-    Only parameters with safe values tune the server. Others, such as a password, may be needed to reach it."""
+    """Lists what shrinking may remove. `workload` shows the failure, and is empty if that concerns the whole run."""
+    # Only parameters with safe values tune the server. Others, such as a password, may be needed to reach it.
     declared = system.parameters() if hasattr(system, "with_parameters") and hasattr(system, "parameters") else {}
     tunable = {name for name, parameter in declared.items() if parameter.safe}
     settings = [Setting("param", f"--param {each}", each) for each in experiment.param if each.split("=")[0] in tunable]
     if workload in experiment.workload:
-        settings += [
-            Setting("workload", f"--workload {each}", each) for each in experiment.workload if each != workload
-        ]
+        others = [name for name in experiment.workload if name != workload]
+        settings += [Setting("workload", f"--workload {name}", name) for name in others]
     given, defaults = experiment.stored_options(), Experiment().stored_options()
     for key, option in OPTIONS.items():
         if option.heading in (LOAD, FAULTS) and key not in FIXED and given[key] != defaults[key]:
@@ -43,8 +42,9 @@ def options_without(experiment: Experiment, settings: Collection[Setting]) -> di
     options: dict[str, Any] = {}
     for setting in settings:
         option = OPTIONS[setting.key]
-        items = options.get(setting.key, getattr(experiment, option.attribute))
-        options[setting.key] = (
-            option.default if setting.item is None else [each for each in items if each != setting.item]
-        )
+        if setting.item is None:
+            options[setting.key] = option.default
+        else:
+            items = options.get(setting.key, getattr(experiment, option.attribute))
+            options[setting.key] = [each for each in items if each != setting.item]
     return options

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from pathlib import Path
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -23,42 +23,51 @@ from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repea
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.store import RunFolder, write_atomically
 
+NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
+
 
 class Target(NamedTuple):
-    """A trial must show one of these failures, or one like it that no `known` schedule produces."""
+    """The failure that a trial must show to count as a reproduction."""
 
     failures: Sequence[Failure]
+    """Any of these counts."""
     trigger: str = triggers.UNKNOWN
-    """If the class of the trigger is known, a failure of another class is another bug, unless it needs no fault."""
+    """The class of their trigger. If it is known, the same symptom after another class of fault is another bug."""
     known: Sequence[ShortSchedule] = ()
+    """The schedules of the bugs that have been reduced already."""
 
     def reproductions(self, outcome: Outcome) -> list[Occurrence]:
+        """Returns a trial's failures with one of the symptoms, or else similar ones that belong to no known bug."""
         shown = [*occurrences_in([outcome]), *occurrences_in([outcome], expected=True)]
         if self.trigger in triggers.CLASSES:
             shown = [each for each in shown if each.key.trigger in (self.trigger, triggers.UNKNOWN, triggers.NO_FAULT)]
         wanted = {(failure.symptom, failure.pattern) for failure in self.failures}
-        if named := [each for each in shown if (each.failure.symptom, each.failure.pattern) in wanted]:
-            return named
-        produced = {symptom for schedule in self.known for symptom in schedule.produced}
-        new = [each for each in shown if each.failure.symptom not in produced]
-        return [each for each in new if any(_is_alike(each, failure) for failure in self.failures)]
+        same = [each for each in shown if (each.failure.symptom, each.failure.pattern) in wanted]
+        if same:
+            return same
+        known_symptoms = {symptom for schedule in self.known for symptom in schedule.produced}
+        new = [each for each in shown if each.failure.symptom not in known_symptoms]
+        return [each for each in new if any(_is_similar(each, failure) for failure in self.failures)]
 
 
-def _is_alike(occurrence: Occurrence, target: Failure) -> bool:
-    """What a crash leaves in a file is random, and so is the error of the server that reads it."""
+def _is_similar(occurrence: Occurrence, target: Failure) -> bool:
+    if target.kind == DELETED_VALUE:  # no other anomaly of its workload can stand in for this one
+        return False
     if target.cannot_restart and occurrence.failure.cannot_restart:
+        # What a crash leaves in a file is random, and so is the error of the server that reads it.
         target = msgspec.structs.replace(target, site="")
-    return target.kind != DELETED_VALUE and any(is_same_failure(each, target) for each in occurrence.group.symptoms)
+    return any(is_same_failure(each, target) for each in occurrence.group.symptoms)
 
 
-class Trial(NamedTuple):
-    """A run of a candidate that has ended."""
+class FinishedTrial(NamedTuple):
+    """One run of a candidate, with its result."""
 
     number: int
     schedule: Schedule
     path: Path
     outcome: Outcome
     reproductions: Sequence[Occurrence]
+    """Those of its failures that count as the target's."""
 
     @property
     def other_failures(self) -> list[Occurrence]:
@@ -77,26 +86,31 @@ class Trial(NamedTuple):
         return f"trial {self.number} ({self.schedule.description}): {result}"
 
 
-def keep_as_test(folder: RunFolder, trial: Trial, rate: object, caveat: str | None = None) -> None:
-    """Gives `folder`, which has the files of a failing trial, an experiment file that needs none of the others."""
-    run, script, failure = folder.run(), trial.schedule.script, trial.reproductions[0].group
-    options = msgspec.to_builtins(parse_options(run))
-    defaults = msgspec.to_builtins(Experiment())
-    lines = []
-    for key, value in options.items():
-        if value != defaults[key] and key not in (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm"):
-            is_path = isinstance(value, str) and (OPTIONS[key].is_path or key == "system") and Path(value).is_absolute()
-            lines.append(f"{OPTIONS[key].name} = {toml(str(portable_path(Path(value))) if is_path else value)}\n")
-    if script == Script():
-        lines.append(f"nemesis = {toml(NONE)}\n")
-    head = [
-        f"Reproduces: {failure.title}. Trigger: {trial.schedule.recipe}. It {rate}.",
-        *([f"It may not be minimal: {caveat}."] if caveat else []),
-        "To keep it as a regression test, copy this file, and pass it to `raftstorm run`.",
-    ]
-    comment, _, tables = write_script(script, head=head).partition("\n\n")
-    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")  # an experiment file has them under `schedule`
-    text = f"{comment.strip()}\n\n{''.join(lines)}{nested_tables}"
-    write_atomically(folder.path / REPRODUCER, text.encode())
-    facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{trial.schedule.recipe}: {rate}"}
+def keep_as_test(folder: RunFolder, trial: FinishedTrial, rate: object, caveat: str | None = None) -> None:
+    """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
+    run, schedule = folder.run(), trial.schedule
+    head = [f"Reproduces: {trial.reproductions[0].group.title}. Trigger: {schedule.recipe}. It {rate}."]
+    if caveat:
+        head.append(f"It may not be minimal: {caveat}.")
+    head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")
+    options = list(_option_lines(parse_options(run)))
+    if schedule.script == Script():
+        options.append(f"nemesis = {toml(NONE)}\n")
+    # An experiment file has the tables of a schedule file under the key `schedule`, after its options.
+    comment, _, tables = write_script(schedule.script, head=head).partition("\n\n")
+    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")
+    write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
+    facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{schedule.recipe}: {rate}"}
     folder.save_run(run | facts)
+
+
+def _option_lines(experiment: Experiment) -> Iterator[str]:
+    """Yields a line of TOML for each option that a reproducer needs, with paths that work in another checkout."""
+    defaults = msgspec.to_builtins(Experiment())
+    for key, value in msgspec.to_builtins(experiment).items():
+        if value == defaults[key] or key in NOT_IN_REPRODUCER:
+            continue
+        may_be_path = isinstance(value, str) and (OPTIONS[key].is_path or key == "system")
+        if may_be_path and Path(value).is_absolute():
+            value = str(portable_path(Path(value)))
+        yield f"{OPTIONS[key].name} = {toml(value)}\n"

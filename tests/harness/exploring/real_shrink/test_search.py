@@ -22,7 +22,7 @@ from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without, settings_of
-from raftstorm.harness.exploring.real_shrink.trials import Target, Trial
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
@@ -370,7 +370,7 @@ def test_the_failing_workload_the_schedule_and_the_read_mode_are_no_settings(wor
     ],
 )
 def test_a_trial_is_reported_with_its_outcome(result, text):
-    trial = Trial(3, Schedule(Script(), 9, False), Path(), result, TARGET.reproductions(result))
+    trial = FinishedTrial(3, Schedule(Script(), 9, False), Path(), result, TARGET.reproductions(result))
     assert str(trial) == f"trial 3 (0 faults, 9 s): {text}"
 
 
