@@ -42,7 +42,7 @@ class SearchTotals:
     counts: Counter[str] = field(default_factory=Counter)
     """The sum of the outcomes' `counts`."""
     undecided: list[Outcome] = field(default_factory=list)
-    """The unknown outcomes, except those that only lack operations or faults of which the search has had enough."""
+    """The unknown outcomes. One that only had too few operations or faults leaves once the search has had enough."""
     real: list[Outcome] = field(default_factory=list)
     """The outcomes of the runs that took place on real nodes."""
 
@@ -62,11 +62,12 @@ class SearchTotals:
             self.expected.append(outcome)
         if outcome.verdict is Verdict.UNKNOWN:
             self.undecided.append(outcome)
-        self.undecided = [each for each in self.undecided if not self._makes_up_for(each)]
+        self.undecided = [each for each in self.undecided if not self._has_made_up_for(each)]
         if outcome.error is not None:
             self.errors.append(outcome)
 
-    def _makes_up_for(self, outcome: Outcome) -> bool:
+    def _has_made_up_for(self, outcome: Outcome) -> bool:
+        """Returns True if all runs together have the operations and faults of which this one had too few."""
         lacking = outcome.shortfalls
         return bool(lacking) and all(self.counts[name] >= needed for name, needed in lacking.items())
 
@@ -76,15 +77,19 @@ class SearchTotals:
 
     @property
     def reasons(self) -> dict[str, list[str]]:
-        """The first reason of each unknown verdict, which explains its others, grouped by the text without numbers."""
+        """The first reason of each unknown verdict. Reasons that differ only in numbers are grouped together."""
         grouped: dict[str, list[str]] = {}
-        for reason in (reason for outcome in self.undecided for reason in outcome.reasons[:1]):
-            grouped.setdefault(re.sub(r"[\d.]+", "", reason), []).append(reason)
+        for outcome in self.undecided:
+            if outcome.reasons:
+                reason = outcome.reasons[0]  # the others follow from it
+                grouped.setdefault(re.sub(r"[\d.]+", "", reason), []).append(reason)
         return grouped
 
     @property
     def verdict(self) -> Verdict:
-        return Verdict.INVALID if self.failures else Verdict.UNKNOWN if self.inconclusive_reason else Verdict.VALID
+        if self.failures:
+            return Verdict.INVALID
+        return Verdict.UNKNOWN if self.inconclusive_reason else Verdict.VALID
 
     @property
     def inconclusive_reason(self) -> str | None:
@@ -127,7 +132,7 @@ class Explorer:
         self.totals = SearchTotals()
         self.session_runs = 0
         self.journal_error = ""
-        """Why an outcome could not be journaled, or runs cannot start. No further trials start once this is set."""
+        """Why the search had to stop: its journal cannot be written, or its runs cannot start."""
         self._experiment = experiment
         self._store = store
         self.keep_going = keep_going
@@ -140,7 +145,9 @@ class Explorer:
         max_runs: int | None,
         create_strategy: Callable[[list[Outcome]], SearchStrategy] | None = None,
     ) -> Iterator[tuple[T, Outcome]]:
-        """Runs trials and yields those that fail. The strategy is created from the journal; the default simulates."""
+        """Runs trials and yields those that fail.
+
+        `create_strategy` receives the outcomes in the journal. Without it, the trials are simulated."""
         with self._store.journal as journal:
             finished = [*journal.read()]
             for outcome in finished:
@@ -169,6 +176,7 @@ class Explorer:
         return bool(self.journal_error) or progress.should_stop() or self.has_its_result
 
     def _remaining_runs(self, finished: list[Outcome]) -> Iterator[tuple[int, int]]:
+        """Returns the unused run numbers, each paired with an unused seed."""
         used_numbers = {outcome.number for outcome in finished}
         used_seeds = {outcome.seed for outcome in finished if not outcome.fork}
         numbers = (number for number in count() if number not in used_numbers)

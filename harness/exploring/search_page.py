@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
+from math import ceil
 from pathlib import Path
 from typing import Final
 
@@ -28,13 +29,13 @@ from raftstorm.results.views.template_cache import TemplateCache
 
 PAGE: Final = "report.html"
 WARNINGS: Final = "warnings.json"
-"""The warnings need the system's code, which opening a search must not load."""
+"""The warnings are stored, because deriving them needs the system's code, which opening a search must not load."""
 MAX_BARS: Final = 40
 MAX_ROWS: Final = 200
 
 
 def write_search_page(store: SearchStore, warnings: Sequence[str] | None = None) -> Path:
-    """Without `warnings`, those of the last session are kept. Raises BadInput or StoreError."""
+    """Writes the page. Without `warnings`, it shows the stored ones. Raises BadInput or StoreError."""
     if warnings is not None:
         write_atomically(store.folder / WARNINGS, msgspec.json.encode(warnings))
     write_atomically(store.folder / PAGE, render_search_page(store).encode())
@@ -61,15 +62,16 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         lstrip_blocks=True,
     )
     environment.filters["text"] = lambda value: printable(str(value))
-    rows = sorted(zip(outcomes, novelty, strict=True), key=lambda row: not row[0].findings)
-    runs_per_bar = -(-len(novelty) // MAX_BARS) or 1
+    rows = sorted(zip(outcomes, novelty, strict=True), key=lambda row: not row[0].findings)  # failures first
+    runs_by_pattern: Counter[str] = Counter()
+    for outcome in totals.expected:
+        runs_by_pattern.update({finding.expected for finding in outcome.expected})
+    runs_per_bar = ceil(len(novelty) / MAX_BARS) or 1
     return environment.get_template("search_page.html.j2").render(
         store=store,
         totals=totals,
         entries=bug_entries(store, outcomes),
-        expected=Counter(
-            title for outcome in totals.expected for title in {each.expected for each in outcome.expected}
-        ),
+        expected=runs_by_pattern,
         avoided=avoided_in(outcomes),
         warnings=_stored_warnings(store),
         reached=add_up(totals.real) if totals.real else None,

@@ -28,7 +28,7 @@ SETTINGS_FILE: Final = "explore.json"
 FORMAT: Final = 2
 """The format version of searches and hunts. Since 2, the options differ between runs."""
 REAL_FORMAT: Final = 3
-"""That of a search of real nodes, which an earlier release would take for a simulated one."""
+"""The version for a search of real nodes. An earlier release must refuse that, and not resume it as a simulation."""
 
 
 class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
@@ -43,6 +43,7 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     learns: bool = False
     """Only true in searches stored by the first release, whose trials could be forks of other trials."""
     signatures: dict[str, str] | None = None
+    """They show that this user has named the code in `options` (run/stored_code.py)."""
     version: str
     format: int = 0
 
@@ -56,7 +57,7 @@ class SearchStore:
 
     @property
     def origin(self) -> Origin:
-        """Earlier releases recorded the time only in a search's default name."""
+        """Where the stored options come from. The time of a search is recorded only in its default name."""
         return Origin(self.folder / SETTINGS_FILE, self.settings.signatures, f"{self.folder.name.partition('-')[0]}Z")
 
     def run_name(self, outcome: Outcome) -> str:
@@ -66,9 +67,11 @@ class SearchStore:
         return self.folder / self.run_name(outcome)
 
     def kept_run(self, name: str) -> Path | None:
-        """Returns the path of a run that still exists. Its name is from a stored file, and may not lead elsewhere."""
+        """Returns the path of a run, if it still exists."""
+        if ".." in name or Path(name).is_absolute():  # the name is from a stored file, and must not lead elsewhere
+            return None
         path = self.folder / name
-        return path if ".." not in name and not Path(name).is_absolute() and (path / "verdict.json").exists() else None
+        return path if (path / "verdict.json").exists() else None
 
 
 def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
@@ -80,8 +83,8 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
         ) from error
     except OSError as error:
         raise CannotRun(f"{folder} cannot be created: {error.strerror}.") from error
-    settings = msgspec.structs.replace(settings, format=REAL_FORMAT if settings.real else FORMAT)
-    settings = msgspec.structs.replace(settings, signatures=sign(normalize(settings.options)))
+    signatures = sign(normalize(settings.options))
+    settings = msgspec.structs.replace(settings, format=REAL_FORMAT if settings.real else FORMAT, signatures=signatures)
     write_atomically(folder / SETTINGS_FILE, msgspec.json.format(msgspec.json.encode(settings), indent=1) + b"\n")
     return SearchStore(folder, settings)
 

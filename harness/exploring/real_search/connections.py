@@ -1,24 +1,26 @@
-"""The episodes along the connections between a system's roles, each composed of a state and a strike.
+"""The episodes for a system with several roles: faults in an application's services, and in the calls between them.
 
-In an application, most known bugs need nothing but a restart of a broker or a database, or the end of a busy worker.
-Its episodes therefore have stages: each is played once before any of a later stage, and before all other episodes.
-A worker is a role that calls others, and that clients do not connect to.
+A *dependency* is a role that another role calls, such as a broker. A *worker* is a role that calls others, and that
+clients do not connect to. Most episodes here are a fault from one of the tables, injected with some `FaultTiming`.
+
+Most known bugs of applications need only the restart of a dependency, or the end of a busy worker. So each episode has
+a *stage*, and the search plays it once before any episode of a later stage, and before all those of other modules.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
-from itertools import product
 from typing import Final, NamedTuple
 
 from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, TIMERS_S, Row, RunContext, exact
 from raftstorm.harness.exploring.real_search.schedule import Fault, Heal, Steps
+from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
 
 SERVICES, CONNECTIONS, SILENT_CONNECTIONS, PAIRS = range(4)
-"""The stages. Few applications have the timeouts that end a silent connection, so that comes after the others."""
+"""The stages, in order. Few applications have a timeout for a silent connection, so that fault comes late."""
 BURST_FACTOR: Final = 5
 SETTLE_S: Final = 1.0
 """In this time, a burst builds a backlog, or the workers finish one."""
@@ -44,24 +46,29 @@ def _for_long(fault: Fault, context: RunContext) -> Steps:
     return [fault, context.timing.failover_s + TIMERS_S]
 
 
-class State(NamedTuple):
+class FaultTiming(NamedTuple):
+    """Under what load a fault is injected, and for how long."""
+
     clause: str
+    """The end of the episode's name."""
     steps: Callable[[Fault, RunContext], Steps]
 
 
-UNDER_LOAD: Final = State("under load", _under_load)
-IDLE: Final = State("while no requests come", _idle)
-BUSY: Final = State("during a burst of requests", _busy)
-FOR_LONG: Final = State("", _for_long)
+UNDER_LOAD: Final = FaultTiming("under load", _under_load)
+IDLE: Final = FaultTiming("while no requests come", _idle)
+BUSY: Final = FaultTiming("during a burst of requests", _busy)
+FOR_LONG: Final = FaultTiming("", _for_long)
 
 
-class Strike(NamedTuple):
-    """Its name and its fault are made from a role, or from a caller and the role that it calls."""
+class RoleFault(NamedTuple):
+    """A fault in one role, or between a caller and the role that it calls. It has one episode for each timing."""
 
     stage: int
     name: str
+    """A format string that takes the role, or the caller and the called role."""
     fault: Callable[..., Fault]
-    states: tuple[State, ...]
+    """A function of the same roles."""
+    timings: tuple[FaultTiming, ...]
 
 
 def _kill(*roles: str) -> Fault:
@@ -72,31 +79,45 @@ def _shut_down(role: str) -> Fault:
     return exact("terminate", nodes=[role])
 
 
-# fmt: off
+def _kill_child(role: str) -> Fault:
+    return exact("kill", nodes=[role], child=True)
+
+
+def _drop_responses(caller: str, called: str) -> Fault:
+    """The dependency acts on a request, but its caller times out."""
+    return exact("partition", links=[[called, caller]])
+
+
+def _hold_connection(caller: str, called: str) -> Fault:
+    """The caller gives up on a connection, whose request arrives after it has been repeated on another."""
+    return exact("packets", links=[[caller, called]], connection=1)
+
+
+def _reset(caller: str, called: str) -> Fault:
+    return exact("reset", links=[[caller, called]], every_s=TIMERS_S)
+
+
+def _drop_silently(caller: str, called: str) -> Fault:
+    return exact("reset", links=[[caller, called]], silent=True)
+
+
 AT_DEPENDENCY: Final = (
-    Strike(SERVICES, "kill {}", _kill, (IDLE, UNDER_LOAD)),
-    Strike(SERVICES, "shut down {}", _shut_down, (UNDER_LOAD,)),
+    RoleFault(SERVICES, "kill {}", _kill, (IDLE, UNDER_LOAD)),
+    RoleFault(SERVICES, "shut down {}", _shut_down, (UNDER_LOAD,)),
 )
 AT_WORKER: Final = (
-    Strike(SERVICES, "kill {}", _kill, (BUSY,)),
-    Strike(SERVICES, "shut down {}", _shut_down, (BUSY,)),
-    Strike(SERVICES, "kill a child process of {}", lambda role: exact("kill", nodes=[role], child=True), (BUSY,)),
+    RoleFault(SERVICES, "kill {}", _kill, (BUSY,)),
+    RoleFault(SERVICES, "shut down {}", _shut_down, (BUSY,)),
+    RoleFault(SERVICES, "kill a child process of {}", _kill_child, (BUSY,)),
 )
 AT_CALLS: Final = (
-    # The dependency acts on a request, and its caller times out.
-    Strike(CONNECTIONS, "drop the responses of {1} to {0}",
-           lambda caller, called: exact("partition", links=[[called, caller]]), (FOR_LONG,)),
-    # The caller gives up on a connection, whose request arrives after it has been repeated on another.
-    Strike(CONNECTIONS, "hold a connection from {} to {}",
-           lambda caller, called: exact("packets", links=[[caller, called]], connection=1), (FOR_LONG,)),
+    RoleFault(CONNECTIONS, "drop the responses of {1} to {0}", _drop_responses, (FOR_LONG,)),
+    RoleFault(CONNECTIONS, "hold a connection from {} to {}", _hold_connection, (FOR_LONG,)),
 )
 AT_CONNECTIONS: Final = (
-    Strike(CONNECTIONS, "reset the connections from {} to {}",
-           lambda caller, called: exact("reset", links=[[caller, called]], every_s=TIMERS_S), (IDLE, BUSY)),
-    Strike(SILENT_CONNECTIONS, "silently drop the connections from {} to {}",
-           lambda caller, called: exact("reset", links=[[caller, called]], silent=True), (IDLE, BUSY)),
+    RoleFault(CONNECTIONS, "reset the connections from {} to {}", _reset, (IDLE, BUSY)),
+    RoleFault(SILENT_CONNECTIONS, "silently drop the connections from {} to {}", _drop_silently, (IDLE, BUSY)),
 )
-# fmt: on
 
 
 def _restart_during_recovery(worker: str, dependency: str, context: RunContext) -> Steps:
@@ -113,37 +134,44 @@ OF_PAIRS: Final = {
     "kill {1} while {0} works off its backlog": _restart_during_recovery,
     "shut down {} while {} is down": _shut_down_during_outage,
 }
+"""The episodes that involve both a worker and one of its dependencies."""
 TWO_FAULTS: Final = "faults in several services"
 
 
 def connection_rows(context: RunContext, observed: Collection[tuple[str, str]]) -> Iterator[Row]:
-    """Yields the rows for the calls that the configuration shows, and for those that runs have `observed`."""
-    space = context.space
-    calls = sorted({*space.dependencies, *observed})
-    has_containers = space.plan.backend.provides_servers
-    strikes = (*AT_CALLS, *AT_CONNECTIONS) if context.is_application and has_containers else AT_CALLS
+    """Yields the episodes for a system's calls: those in its configuration, and those that runs have `observed`.
+
+    A cluster that is no application gets only the faults in AT_CALLS, and those have no priority."""
+    calls = sorted({*context.space.dependencies, *observed})
+    has_containers = context.space.plan.backend.provides_servers
+    faults = (*AT_CALLS, *AT_CONNECTIONS) if context.is_application and has_containers else AT_CALLS
     for caller, called in calls:
-        for row in _rows(f"calls from {caller} to {called}", strikes, caller, called):
+        for row in _rows(f"calls from {caller} to {called}", faults, caller, called):
             yield row if context.is_application else row._replace(stage=LAST_STAGE)
-    if not context.is_application:
-        return
-    callers, dependencies = {caller for caller, _ in calls}, {called for _, called in calls}
-    workers = [role for role in space.supporting_roles if role in callers]
+    if context.is_application:
+        yield from _service_rows(context.space, calls)
+
+
+def _service_rows(space: SearchSpace, calls: Sequence[tuple[str, str]]) -> Iterator[Row]:
+    """Yields the episodes that kill or shut down the services of an application."""
+    workers = {caller for caller, _ in calls if caller in space.supporting_roles}
+    dependencies = {called for _, called in calls}
     for role in space.supporting_roles:
         if role in workers:
             yield from _rows("end of a busy worker", AT_WORKER, role)
         if role in dependencies:
             yield from _rows("restart of a dependency", AT_DEPENDENCY, role)
-    for (caller, called), (name, steps) in product(calls, OF_PAIRS.items()):
+    for caller, called in calls:
         if caller in workers:
-            own_steps = partial(steps, caller, called)
-            yield Row(TWO_FAULTS, name.format(caller, called), own_steps, needs_leader=False, stage=PAIRS)
-    everything = partial(_under_load, _kill(*dict.fromkeys(space.roles.values())))
-    yield Row(TWO_FAULTS, "kill all services", everything, needs_leader=False, stage=PAIRS)
+            for name, pair_steps in OF_PAIRS.items():
+                steps = partial(pair_steps, caller, called)
+                yield Row(TWO_FAULTS, name.format(caller, called), steps, needs_leader=False, stage=PAIRS)
+    kill_all = _kill(*dict.fromkeys(space.roles.values()))
+    yield Row(TWO_FAULTS, "kill all services", partial(_under_load, kill_all), needs_leader=False, stage=PAIRS)
 
 
-def _rows(family: str, strikes: Collection[Strike], *roles: str) -> Iterator[Row]:
-    for strike in strikes:
-        for state in strike.states:
-            name = f"{strike.name.format(*roles)} {state.clause}".strip()
-            yield Row(family, name, partial(state.steps, strike.fault(*roles)), needs_leader=False, stage=strike.stage)
+def _rows(family: str, faults: Collection[RoleFault], *roles: str) -> Iterator[Row]:
+    for each in faults:
+        for timing in each.timings:
+            name = f"{each.name.format(*roles)} {timing.clause}".strip()
+            yield Row(family, name, partial(timing.steps, each.fault(*roles)), needs_leader=False, stage=each.stage)

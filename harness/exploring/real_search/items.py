@@ -1,11 +1,15 @@
-"""The moments at which a search can strike: every crash point, log event and change of role that its runs have seen.
+"""Lists the moments at which a search can inject a fault: those events of its runs that are likely to recur.
 
-Tasks of a server that overlap by chance make hundreds of crash points from a few calls and a few unsynced changes. So a
-point is listed as its call and file alone. It is listed once more, together with one unsynced change, if:
+An event (log_events.py) is a log line, a change of role or a crash point. Each run counts its events by *situation*,
+such as during an election (reach.py), so an episode can bring that situation about and then wait for the event.
 
-- that change is regularly unsynced when a server renames a file or syncs another one, as it is if a sync is missing;
-- a file is being rewritten in place, so that its own sync comes too late;
-- the sync of a directory completes a rename.
+A crash point is a call to the disk, its file, and the changes that were unsynced at that time. A server's tasks overlap
+by chance, which makes hundreds of different points from a few calls. So the list has each call and file once, without
+any changes. It has the call again together with a single unsynced change, if that is regularly the case and either:
+
+- the server renames a file or syncs another one while the change is unsynced, which suggests a missing sync;
+- the change is the truncation of the very file that is being synced, which is thus rewritten in place; or
+- the change is a rename, and the call is the sync of the directory that completes it.
 """
 
 from __future__ import annotations
@@ -23,13 +27,13 @@ from raftstorm.harness.exploring.real_search.timing import Observed
 CALL_ORDER: Final = ("rename", "sync", "truncate", "remove", "create", "write")
 """Calls that commit a change are tried first. A crash at the next sync can lose all that a crash at a write can."""
 REGULAR_SHARE: Final = 0.25
-"""A case occurs regularly if it is at least this frequent, relative to the most common case."""
+"""Something occurs regularly if its count is at least this share of the count of its most common alternative."""
 MIN_SHARE: Final = 0.5
 """An event belongs to each situation that has at least this share of the occurrences in its most common one."""
 RUNS_TO_RECUR: Final = 3
 """After this many runs, a crash point that has occurred only once probably has a random name, and is not awaited."""
 LINES_PER_EPISODE: Final = {ELECTION: 0.1, START_UP: 0.1, CATCH_UP: 0.1, OUTAGE: 0.2, STEADY: 1.0}
-"""A line that is logged less often than this in a situation would hardly come while a trigger waits there."""
+"""By situation, how often a line must have been logged for each episode played, to be worth waiting for."""
 
 
 class CrashOrder(NamedTuple):
@@ -40,15 +44,18 @@ class CrashOrder(NamedTuple):
     call: int
     """The position in CALL_ORDER."""
     never_recurred: bool
-    frequency: int
-    """The occurrences, so that the steps of a recovery precede routine ones. It is negated if a change is unsynced,
-    because a rare unsynced change is only left over from another task by chance."""
+    rank_by_frequency: int
+    """With an unsynced change, frequent moments come first, because a rare one is a chance overlap with another task.
+    Without one, rare moments come first, because they are steps of a recovery rather than routine work."""
 
 
 class Moment(NamedTuple):
+    """An event that an episode can wait for."""
+
     event: str
     point: CrashPoint | None
     situations: frozenset[str]
+    """The situations in which it usually occurs."""
     occurrences: int
     roles: frozenset[str] = frozenset()
     """The roles in which it has occurred. If there are none, it may occur in any."""
@@ -62,24 +69,26 @@ class Moment(NamedTuple):
 
     @property
     def crash_order(self) -> CrashOrder:
-        call = CALL_ORDER.index(self.point.call) if self.point and self.point.call in CALL_ORDER else 0
-        if self.completes_a_rename:
-            call = CALL_ORDER.index("rename")
-        is_at_risk = self.point is not None and bool(self.point.unsynced) and not self.completes_a_rename
+        point = self.point or CrashPoint()
+        call = "rename" if self.completes_a_rename else point.call
+        has_data_at_risk = bool(point.unsynced) and not self.completes_a_rename
         return CrashOrder(
             keeps_files=not self.replaces_a_file,
-            call=call,
+            call=CALL_ORDER.index(call) if call in CALL_ORDER else 0,
             never_recurred=self.occurrences == 1,
-            frequency=-self.occurrences if is_at_risk else self.occurrences,
+            rank_by_frequency=-self.occurrences if has_data_at_risk else self.occurrences,
         )
 
 
 def listed_events(event: str) -> list[str]:
-    """Returns the entries of the list that an occurrence of an event counts for. The first is the most general."""
-    if (point := crash_point_in(event)) is None:
+    """Returns the events under which an observed one is counted.
+
+    For a crash point, these are its call and file alone, and then those with each of its unsynced changes."""
+    point = crash_point_in(event)
+    if point is None:
         return [event]
-    choices = [(), *((change,) for change in point.unsynced)]
-    return [point_event(CrashPoint(point.call, point.path, unsynced)) for unsynced in choices]
+    with_one_change = [CrashPoint(point.call, point.path, (change,)) for change in point.unsynced]
+    return [point_event(each) for each in (CrashPoint(point.call, point.path), *with_one_change)]
 
 
 def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
@@ -89,32 +98,39 @@ def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
         for seen, counts in run.reach.events.items():
             for event in listed_events(seen):
                 situations[event].update(counts)
-    unlisted = _unlisted(situations)
+    unlisted = _unlisted_points(situations)
     return {event: counts for event, counts in situations.items() if event not in unlisted}
 
 
-def _unlisted(situations: Mapping[str, Counter[str]]) -> set[str]:
-    """Returns the points at which a change was unsynced only by chance, or was about to be synced."""
+def _unlisted_points(situations: Mapping[str, Counter[str]]) -> set[str]:
+    """Returns the crash points with an unsynced change that do not meet the conditions in the module's docstring."""
     points = {event: point for event in situations if (point := crash_point_in(event)) and point.unsynced}
-    most: Counter[Unsynced] = Counter()
+    highest_count: Counter[Unsynced] = Counter()  # for each change, that of its most frequent point
     for event, point in points.items():
-        most[point.unsynced[0]] = max(most[point.unsynced[0]], situations[event].total())
-    return {
-        event
-        for event, point in points.items()
-        if situations[event].total() < REGULAR_SHARE * most[point.unsynced[0]]
-        or not (_may_depend_on_its_change(point) or _completes_a_rename(point))
-    }
+        [change] = point.unsynced
+        highest_count[change] = max(highest_count[change], situations[event].total())
+    unlisted = set()
+    for event, point in points.items():
+        [change] = point.unsynced
+        is_regular = situations[event].total() >= REGULAR_SHARE * highest_count[change]
+        matters = _may_depend_on_its_change(point) or _completes_a_rename(point)
+        if not (is_regular and matters):
+            unlisted.add(event)
+    return unlisted
 
 
 def _may_depend_on_its_change(point: CrashPoint) -> bool:
     """Returns whether a server may need what is unsynced if the power fails at this point."""
     [change] = point.unsynced
+    if point.call == "rename":
+        return change.is_content
     if point.call != "sync":
-        return point.call == "rename" and change.is_content
-    if change.is_content:
-        return change.kind == TRUNCATION or change.path != point.path
-    return point.path != str(PurePosixPath(change.path).parent)
+        return False
+    if change.kind == TRUNCATION:
+        return True
+    # A sync of the changed file, or for a change of name one of its directory, is about to make the change durable.
+    synced_through = change.path if change.is_content else str(PurePosixPath(change.path).parent)
+    return point.path != synced_through
 
 
 def _completes_a_rename(point: CrashPoint) -> bool:
@@ -123,62 +139,84 @@ def _completes_a_rename(point: CrashPoint) -> bool:
 
 
 def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: Iterable[str] = ()) -> list[Moment]:
-    """Returns the moments that can occur in a run that changes these parameters. `declared` events always can."""
-    needed: dict[str, frozenset[str]] = {}  # the parameters that every run with an event had changed
+    """Returns the moments that can occur in a run in which these server parameters are `changed` from their defaults.
+
+    The events that the system's client class has `declared` are included even if no run has seen them."""
+    anywhere = frozenset({STEADY, ELECTION, START_UP, CATCH_UP})
+    moments = [Moment(event, None, anywhere, 0) for event in declared]
+    needed, roles = _needed_parameters(runs), _roles_by_event(runs)
+    possible = {event: counts for event, counts in count_situations(runs).items() if needed[event] <= changed}
+    points = {event: crash_point_in(event) for event in possible}
+    renamed = {point.path for point in points.values() if point and point.call == "rename" and point.unsynced}
+    for event, counts in possible.items():
+        comparable = [run.reach for run in runs if needed[event] <= run.changed]
+        recurring = _recurring(event, counts, comparable, len(runs))
+        if recurring:
+            point, usual = points[event], _usual_situations(recurring)
+            replaces_a_file = _replaces_a_file(point, renamed)
+            moments.append(Moment(event, point, usual, counts.total(), frozenset(roles[event]), replaces_a_file))
+    return moments
+
+
+def _needed_parameters(runs: Sequence[Observed]) -> dict[str, frozenset[str]]:
+    """Returns for each listed event the parameters that were changed in every run that saw it."""
+    needed: dict[str, frozenset[str]] = {}
+    for run in runs:
+        for seen in run.reach.events:
+            for event in listed_events(seen):
+                needed[event] = needed.get(event, run.changed) & run.changed
+    return needed
+
+
+def _roles_by_event(runs: Sequence[Observed]) -> defaultdict[str, set[str]]:
     roles: defaultdict[str, set[str]] = defaultdict(set)
     for run in runs:
-        for seen, own in run.reach.event_roles.items():
+        for seen, seen_in in run.reach.event_roles.items():
             for event in listed_events(seen):
-                roles[event].update(own)
-        for event in {event for seen in run.reach.events for event in listed_events(seen)}:
-            needed[event] = needed.get(event, run.changed) & run.changed
-    situations = {event: counts for event, counts in count_situations(runs).items() if needed[event] <= changed}
-    points = {event: crash_point_in(event) for event in situations}
-    renamed = {point.path for point in points.values() if point and point.call == "rename" and point.unsynced}
-    moments = []
-    for event, counts in situations.items():
-        capable = [run.reach for run in runs if needed[event] <= run.changed]
-        if not (recurring := _recurring(event, counts, capable, len(runs))):
-            continue
-        point, usual = points[event], _usual_situations(recurring)
-        moments.append(Moment(event, point, usual, counts.total(), frozenset(roles[event]), _replaces(point, renamed)))
-    anywhere = frozenset({STEADY, ELECTION, START_UP, CATCH_UP})
-    return [Moment(event, None, anywhere, 0) for event in declared] + moments
+                roles[event].update(seen_in)
+    return roles
 
 
-def _recurring(event: str, counts: Counter[str], capable: Sequence[Reach], runs: int) -> Counter[str]:
-    """Returns the counts of the situations in which an event is worth awaiting. `capable` runs had its settings."""
+def _recurring(event: str, counts: Counter[str], comparable: Sequence[Reach], total_runs: int) -> Counter[str]:
+    """Returns the `counts` of only those situations in which an event is worth waiting for.
+
+    The `comparable` runs had the server settings that the event needs."""
     if event.startswith(LOG):
-        return Counter({name: count for name, count in counts.items() if _is_predictable(event, name, capable)})
-    is_random = crash_point_in(event) is not None and counts.total() == 1 and runs >= RUNS_TO_RECUR
-    return Counter() if is_random else counts
+        return Counter({name: count for name, count in counts.items() if _is_predictable(event, name, comparable)})
+    has_random_name = crash_point_in(event) is not None and counts.total() == 1 and total_runs >= RUNS_TO_RECUR
+    return Counter() if has_random_name else counts
 
 
 def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:
     """Returns whether bringing a situation about is likely to make a node log a line.
 
-    The rarest lines are not: they have a random id in their text, or follow from an accident that is not repeated."""
-    by_run = [run.events.get(line, {}) for run in runs]
-    counts = [situations.get(situation, 0) for situations in by_run]
-    if situation not in LINES_PER_EPISODE:  # a kind of fault, which few runs inject
-        total = sum(sum(situations.values()) for situations in by_run)
-        return sum(counts) >= MIN_SHARE * total
-    is_in_most_runs = 2 * sum(map(bool, counts)) >= len(runs)
-    return is_in_most_runs and sum(counts) >= LINES_PER_EPISODE[situation] * sum(len(run.episodes) for run in runs)
+    That rules out the rarest lines, which have a random id in their text or follow from a one-off accident."""
+    counts: Counter[str] = Counter()
+    for run in runs:
+        counts.update(run.events.get(line, {}))
+    if situation not in LINES_PER_EPISODE:  # it is a kind of fault, which few runs inject
+        return counts[situation] >= MIN_SHARE * counts.total()
+    runs_with_line = [run for run in runs if run.events.get(line, {}).get(situation)]
+    episodes = sum(len(run.episodes) for run in runs)
+    return len(runs_with_line) >= len(runs) / 2 and counts[situation] >= LINES_PER_EPISODE[situation] * episodes
 
 
-def _replaces(point: CrashPoint | None, renamed: Collection[str]) -> bool:
+def _replaces_a_file(point: CrashPoint | None, renamed: Collection[str]) -> bool:
     """Returns whether unsynced content has replaced a file's, by a truncation or by a rename to one of `renamed`."""
     if point is None or not point.unsynced:
         return False
     [change] = point.unsynced
-    return change.is_content and (change.path in renamed or (change.kind, change.path) == (TRUNCATION, point.path))
+    if change.kind == TRUNCATION and change.path == point.path:
+        return True
+    return change.is_content and change.path in renamed
 
 
 def _usual_situations(counts: Counter[str]) -> frozenset[str]:
+    """Returns the situations in which to wait for an event, given its count in each."""
     most = max(counts.values())
     usual = {situation for situation, count in counts.items() if count >= MIN_SHARE * most}
     if counts[STEADY] >= REGULAR_SHARE * most:
-        # A trigger on any node would fire before an election had been provoked. One on an absent node waits.
+        # The event also occurs in a healthy cluster, so a trigger would fire before it reached any other situation.
+        # Start-up is the exception, because that trigger watches only a node that is down.
         return frozenset({STEADY, *(usual & {START_UP})})
     return frozenset(usual)

@@ -1,7 +1,8 @@
-"""Turns the lines of a server's log into events that a trigger can wait for.
+"""The events that a trigger can wait for, and the conversion of a server's log lines to such events.
 
-An event is written as in a trigger's `on`: "log REGEX", or a change of status such as "elected". The regular expression
-is the line's template: its first words, with everything that contains a digit left open.
+An event is a string, written as in a trigger's `on`: "log REGEX", "disk CRASH-POINT", or a change of status such as
+"elected". The regular expression stands for all lines like one that was seen. It has the line's first words, with ".*"
+in place of punctuation, node names and anything that contains a digit.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ from raftstorm.results.model.logs.lines import find_timestamp
 LOG: Final = "log "
 STATUS_EVENTS: Final = ("elected", "step-down")
 POINT: Final = "disk "
-"""Followed by a crash point, it is the event that the server reaches that point."""
+"""The prefix of the event that a server reaches a crash point."""
 MAX_WORDS: Final = 9
 MAX_FRAGMENTS: Final = 4
 MAX_PREFIX: Final = 60
@@ -42,18 +43,25 @@ def crash_point_in(event: str) -> CrashPoint | None:
 def log_event(line: str, nodes: Collection[str] = ()) -> str | None:
     """Returns the event for lines like this one, or None if it has no words or continues another line."""
     stamp = find_timestamp(line)
-    prefix = stamp.end if stamp is not None and stamp.end <= MAX_PREFIX else 0
-    if line[:1].isspace() and not prefix:  # some servers, such as Consul, indent every line
+    prefix_length = stamp.end if stamp is not None and stamp.end <= MAX_PREFIX else 0
+    if line[:1].isspace() and not prefix_length:  # some servers, such as Consul, indent every line
         return None
-    line = structured[1] if (structured := _MESSAGE.search(line)) else line[prefix:]
-    line = _VARIABLE.sub("#", _MASKED.sub("#", line)[:300])
-    for node in nodes:
-        if node in line:
-            line = re.sub(rf"\b{re.escape(node)}\b", "#", line)
-    fragments: list[str] = []
-    room = MAX_WORDS
-    for fragment in _FRAGMENT.findall(line)[:MAX_FRAGMENTS]:
-        if words := fragment.split()[:room]:
-            fragments.append(" ".join(words))
-            room -= len(words)
+    structured = _MESSAGE.search(line)
+    message = structured[1] if structured else line[prefix_length:]
+    fragments = _constant_fragments(message, nodes)
     return LOG + ".*".join(fragments) if fragments else None
+
+
+def _constant_fragments(message: str, nodes: Collection[str]) -> list[str]:
+    """Returns the first runs of words that would be the same in another instance of a message."""
+    template = _VARIABLE.sub("#", _MASKED.sub("#", message)[:300])
+    for node in nodes:
+        if node in template:
+            template = re.sub(rf"\b{re.escape(node)}\b", "#", template)
+    fragments = []
+    words_left = MAX_WORDS
+    for fragment in _FRAGMENT.findall(template)[:MAX_FRAGMENTS]:
+        if words := fragment.split()[:words_left]:
+            fragments.append(" ".join(words))
+            words_left -= len(words)
+    return fragments

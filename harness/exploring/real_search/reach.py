@@ -1,10 +1,19 @@
-"""Measures what a run on real nodes reached: its elections, stalls and logged events, and what its episodes cost."""
+"""Measures what a run on real nodes reached, so that the search can plan its later runs and report its coverage.
+
+`measure` reads a stored run and returns a `Reach`, which is kept in the search's journal. It has three parts:
+
+- how the cluster served writes, and how long its failovers took, from which timing.py derives timeouts;
+- the episodes that were played and their durations, by which planner.py shares out the time;
+- the events that occurred (log_events.py), counted by *situation*, from which items.py lists what to wait for.
+
+A situation is what the cluster was going through when an event occurred, such as an election.
+"""
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence, Set
-from itertools import pairwise, zip_longest
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
 import msgspec
@@ -43,8 +52,9 @@ from raftstorm.results.storage.untrusted_values import listing, mapping, mapping
 AFTERMATH_NS: Final = NS
 """A node that has been away is taken to be catching up for this long."""
 MOMENT_NS: Final = NS // 1000
+"""Log lines that are closer together than this count as one event."""
 ROUTINE_FACTOR: Final = 4
-"""A crash point that occurred this many times as often as its times were kept needs no fault."""
+"""A node keeps only the latest times of a crash point. If it counted this many times more, the point is routine."""
 MAX_LINES: Final = 20_000
 MAX_EVENTS: Final = 400
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
@@ -52,12 +62,12 @@ LEADER_OUTAGES: Final = ("leader", "isolate-leader")
 IMPAIRMENTS: Final = frozenset({Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS, Effect.SKEWS_CLOCK})
 """Faults with these effects start no task in a server, so they explain no event."""
 
-# These are the situations in which an event can occur. The name of a kind of fault, such as a compaction, is one too.
+# The situations. The name of a kind of fault, such as a system's own "compaction", can also be one.
 ELECTION: Final = "election"
 START_UP: Final = "start-up"
 CATCH_UP: Final = "catch-up"
 OUTAGE: Final = "outage"
-"""A line was logged while a node was away, or by a peer of one that was returning."""
+"""Only for log lines: some node was away, or a node other than the one that logged the line was catching up."""
 STEADY: Final = ""
 """The event needs no fault, or its line has no timestamp."""
 
@@ -71,8 +81,9 @@ class Played(msgspec.Struct, frozen=True, array_like=True):
     complete: bool
     """True if all its faults took effect, and its trigger fired."""
     choices: tuple[str, ...] = ()
+    """Identifies the table entry that it came from."""
     labels: dict[str, int] = {}
-    """What a search could avoid in order not to repeat it (avoidance.py)."""
+    """The labels by which a search can avoid it (avoidance.py)."""
 
 
 class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -84,7 +95,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     elections: int = 0
     """The changes of leader that status polls saw."""
     followers: int = 0
-    """The smallest replication group has this many followers."""
+    """The number of followers in the smallest replication group."""
     writes: int = 0
     writes_during_faults: int = 0
     served_per_s: float = 0.0
@@ -97,10 +108,11 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The length of each outage of the leader in which no failover was measured."""
     episodes: tuple[Played, ...] = ()
     families: tuple[str, ...] = ()
-    """The run could choose from these families of episodes."""
+    """The families of episodes that the run could choose from."""
     background: str = ""
+    """The name of the run's `Background` (episodes.py)."""
     avoided: tuple[str, ...] = ()
-    """The run left these out, because they lead to a known failure."""
+    """The labels of what the run left out, because it leads to a known failure."""
     build: str = ""
     """Identifies the tested servers, because another version may log other events."""
     events: dict[str, dict[str, int]] = {}
@@ -108,7 +120,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     event_roles: dict[str, tuple[str, ...]] = {}
     """The roles in which each event occurred, if the cluster has several."""
     connections: tuple[tuple[str, str], ...] = ()
-    """Each role that was seen to have a connection to another, with that other role."""
+    """The pairs of roles in which the first was seen to have opened a connection to the second."""
     hits: dict[str, tuple[str, ...]] = {}
     """The faults that took effect on each role and connection, if the cluster has several roles."""
     forced: tuple[str, ...] = ()
@@ -123,8 +135,9 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return self.stalled_s / max(self.seconds, 1.0)
 
 
-class _Occurrence(NamedTuple):
+class _TimedEvent(NamedTuple):
     time_ns: int | None
+    """None if the time is unknown, or the event is so frequent that it belongs to no particular situation."""
     node: str
     event: str
 
@@ -140,90 +153,84 @@ def measure(
     if phase is None or phase.begin is None:
         return None
     main = Gap(phase.begin, phase.end or run.end_ns)
-    service = _Service(run, main)
+    service, elections = _Service(run, main), _elections(run, main)
     triggers = [fault for fault in run.faults if STEPS in fault.details]
     faults = [fault for fault in run.faults if fault.effective and STEPS not in fault.details]
-    calm = _calm_latencies_ns(service, faults, main)
-    elections = _elections(run, main)
-    occurrences = [*_moments(run, folder, main)]
-    seen = _count_situations(occurrences, [*_periods(faults, elections, service)], [*_outages(faults, main)])
-    if elections:
-        seen |= {event: Counter({ELECTION: len(elections)}) for event in STATUS_EVENTS}
-    # If there are too many, the chance combinations of unsynced things go first, and then the lines that never recur.
-    events = sorted(seen, key=lambda event: (_has_several_unsynced(event), -seen[event].total()))[:MAX_EVENTS]
-    measured = _undisturbed_failovers_s(failovers)
+    calm_ns = _calm_latencies_ns(service, faults, main)
+    timed_events = [*_crash_point_events(folder, main), *_log_events(run, main)]
+    events = _count_events(timed_events, faults, elections, service)
+    failovers_s = _undisturbed_failovers_s(failovers)
     connections = convert(listing(run.run.get("connections")), list[tuple[str, str]])
     return Reach(
         seconds=_seconds(main.length),
-        stalled_s=_seconds(service.stalled_ns(main)),
+        stalled_s=_seconds(service.stalled_ns),
         elections=len(elections),
         followers=_followers(run),
         writes=len(service.writes),
-        writes_during_faults=len(service.writes) - len(calm),
+        writes_during_faults=len(service.writes) - len(calm_ns),
         served_per_s=service.served_per_s,
-        latency_s=_seconds(calm[len(calm) * 3 // 4]) if calm else None,
-        failovers_s=tuple(round(each, 3) for each in measured.values()),
-        unanswered_s=_unanswered_s([fault for fault in faults if fault.id not in measured], main),
+        latency_s=_seconds(calm_ns[len(calm_ns) * 3 // 4]) if calm_ns else None,
+        failovers_s=tuple(round(each, 3) for each in failovers_s.values()),
+        unanswered_s=_leader_outages_s([fault for fault in faults if fault.id not in failovers_s], main),
         episodes=tuple(_played(script, episodes, run.faults, main)),
         build=_build(run),
-        events={event: dict(seen[event]) for event in events},
-        event_roles=_event_roles(occurrences, {*events}, run.roles),
+        events=events,
+        event_roles=_event_roles([each for each in timed_events if each.event in events], run.roles),
         connections=tuple(connections),
         hits=_hits(faults, run.roles, connections),
-        forced=tuple(
-            node for fault in faults for node in fault.names("targets") if fault.evidence_on(node).get(FORCED)
-        ),
+        forced=tuple(node for fault in faults for node in _forced_nodes(fault)),
         armed=tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
         interrupted=tuple(pair for trigger in triggers for pair in _fired(trigger)),
     )
 
 
+def _forced_nodes(fault: Fault) -> list[str]:
+    return [node for node in fault.names("targets") if fault.evidence_on(node).get(FORCED)]
+
+
 def _hits(
     faults: Iterable[Fault], roles: Mapping[str, str], connections: Collection[tuple[str, str]]
 ) -> dict[str, tuple[str, ...]]:
-    """Returns the faults on each role and connection. A fault on a link counts whichever end opened the connection."""
+    """Returns the names of the faults on each role and connection, if the cluster has several roles."""
     if len(set(roles.values())) < 2:
         return {}
     hits: defaultdict[str, set[str]] = defaultdict(set)
     for fault in faults:
-        if fault.is_idle:
-            continue
-        places = []
-        for source, target in links_of(fault):
-            caller, called = roles.get(source, source), roles.get(target, target)
-            if (called, caller) in connections and (caller, called) not in connections:
-                caller, called = called, caller
-            places.append(connection_name((caller, called)))
-        for place in places or [roles.get(node, node) for node in fault.names("targets")]:
-            hits[place].add(fault_name(fault.kind, fault.details))
+        if not fault.is_idle:
+            for place in _places_hit(fault, roles, connections):
+                hits[place].add(_fault_name(fault))
     return {place: tuple(sorted(names)) for place, names in hits.items()}
 
 
-def connection_name(pair: tuple[str, str]) -> str:
-    return " to ".join(pair)
+def _places_hit(fault: Fault, roles: Mapping[str, str], connections: Collection[tuple[str, str]]) -> list[str]:
+    """Returns the connections that a fault on links has hit, or the roles that any other fault has."""
+    places = []
+    for source, target in links_of(fault):
+        caller, called = roles.get(source, source), roles.get(target, target)
+        if (called, caller) in connections and (caller, called) not in connections:  # the link carries responses
+            caller, called = called, caller
+        places.append(connection_name(caller, called))
+    return places or [roles.get(node, node) for node in fault.names("targets")]
 
 
-def fault_name(kind: str, details: Mapping[str, Any]) -> str:
-    if details.get(CHILD):
+def connection_name(caller: str, called: str) -> str:
+    return f"{caller} to {called}"
+
+
+def _fault_name(fault: Fault) -> str:
+    if fault.details.get(CHILD):
         return "child kill"
-    return "silent drop" if details.get(SILENT) else kind
+    return "silent drop" if fault.details.get(SILENT) else fault.kind
 
 
-def _event_roles(
-    occurrences: Iterable[_Occurrence], events: Set[str], roles: Mapping[str, str]
-) -> dict[str, tuple[str, ...]]:
-    if len({*roles.values()}) < 2:
+def _event_roles(timed_events: Iterable[_TimedEvent], roles: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
+    if len(set(roles.values())) < 2:
         return {}
-    found: defaultdict[str, set[str]] = defaultdict(set)
-    for each in occurrences:
-        if each.event in events and each.node in roles:
-            found[each.event].add(roles[each.node])
-    return {event: tuple(sorted(own)) for event, own in found.items()}
-
-
-def _has_several_unsynced(event: str) -> bool:
-    point = crash_point_in(event)
-    return point is not None and len(point.unsynced) > 1
+    roles_by_event: defaultdict[str, set[str]] = defaultdict(set)
+    for each in timed_events:
+        if each.node in roles:
+            roles_by_event[each.event].add(roles[each.node])
+    return {event: tuple(sorted(names)) for event, names in roles_by_event.items()}
 
 
 def _calm_latencies_ns(service: _Service, faults: Sequence[Fault], main: Gap) -> list[int]:
@@ -238,58 +245,62 @@ def _undisturbed_failovers_s(failovers: Sequence[Failover]) -> dict[str, float]:
 
 
 class _Service:
-    """When the cluster served writes."""
+    """When the cluster served writes during the main phase. A *stall* is an unusually long time without any."""
 
     def __init__(self, run: RunModel, main: Gap) -> None:
         self.main = main
-        served = [op for op in run.operations if is_served(op)]
-        during = [op for op in served if _within(op.done_ns, [main])]
-        updates = [op for op in during if is_write(op)]
-        self.writes = [op for op in updates if op.outcome is EventType.OK]
-        times_ns = [main.begin, *sorted(op.done_ns for op in updates), main.end]
+        completed = [op for op in run.operations if _within(op.done_ns, [main])]
+        served_writes = [op for op in completed if is_served(op) and is_write(op)]
+        self.writes = [op for op in served_writes if op.outcome is EventType.OK]
+        times_ns = [main.begin, *sorted(op.done_ns for op in served_writes), main.end]
         gaps = [Gap(*each) for each in pairwise(times_ns)]
         limit_ns = stall_limit_ns([gap.length for gap in gaps])
         self._stalls = [gap for gap in gaps if gap.length > limit_ns]
-        self._pauses = [Gap(*pause) for pause in load_pauses(run.nemesis)]
-        responses = sum(_within(op.done_ns, [main]) and not _within(op.done_ns, self._stalls) for op in run.operations)
-        self.served_per_s = round(responses * NS / max(main.length - self.stalled_ns(main), NS), 1)
-
-    def stalled_ns(self, period: Gap) -> int:
-        """Leaves out the time in which no client sent anything."""
-        total_ns = 0
-        for whole_stall in self._stalls:
-            stall = _common(whole_stall, period)
-            total_ns += stall.length - sum(_common(stall, pause).length for pause in self._pauses)
-        return total_ns
+        pauses = [Gap(*pause) for pause in load_pauses(run.nemesis)]
+        paused_ns = sum(_overlap_ns(stall, pause) for stall in self._stalls for pause in pauses)
+        self.stalled_ns = sum(stall.length for stall in self._stalls) - paused_ns
+        """The total length of the stalls, without the time in which no client sent anything."""
+        outside_stalls = [op for op in completed if not _within(op.done_ns, self._stalls)]
+        self.served_per_s = round(len(outside_stalls) * NS / max(main.length - self.stalled_ns, NS), 1)
 
     def election_period(self, polled_ns: int) -> Gap:
-        """Returns the stall that an election ended. A poll may show the new leader some time later."""
-        recent = Gap(polled_ns - round(INTERVAL_S * NS), polled_ns)
-        return next((stall for stall in self._stalls if _common(stall, recent).length), recent)
+        """Returns the stall that an election ended, or else the interval before the poll that saw the new leader."""
+        since_last_poll = Gap(polled_ns - round(INTERVAL_S * NS), polled_ns)
+        return next((stall for stall in self._stalls if _overlap_ns(stall, since_last_poll)), since_last_poll)
 
 
-def _common(one: Gap, other: Gap) -> Gap:
-    begin = max(one.begin, other.begin)
-    return Gap(begin, max(begin, min(one.end, other.end)))
+def _overlap_ns(one: Gap, other: Gap) -> int:
+    return max(0, min(one.end, other.end) - max(one.begin, other.begin))
+
+
+class _ScriptedEpisode(NamedTuple):
+    name: str
+    fault_ids: list[str]
+
+
+def _scripted_episodes(script: Script) -> list[_ScriptedEpisode]:
+    """Groups a script's faults by episode. Only an episode's first fault has its name; earlier faults have none."""
+    episodes = []
+    for number, fault in enumerate(script.faults, start=1):
+        if fault.episode:
+            episodes.append(_ScriptedEpisode(fault.episode, []))
+        if episodes:
+            episodes[-1].fault_ids.append(f"f{number}")
+    return episodes
 
 
 def _played(script: Script, planned: Sequence[Episode], faults: Sequence[Fault], main: Gap) -> Iterator[Played]:
+    """Yields the episodes that began. Each lasted until the next began, or the main phase ended."""
+    planned_by_name = {episode.name: episode for episode in planned}
     requested_ns = {fault.id: fault.requested_ns for fault in faults}
-    effective = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
-    episodes: list[tuple[str, list[str]]] = []  # the name of each, and the ids of its faults
-    for number, scripted in enumerate(script.faults, start=1):
-        if scripted.episode:
-            fault_ids: list[str] = []
-            episodes.append((scripted.episode, fault_ids))
-        if episodes:  # a fault before the first episode is their background
-            fault_ids.append(f"f{number}")
-    by_name = {episode.name: episode for episode in planned}
-    starts_ns = [requested_ns[ids[0]] for _, ids in episodes if ids[0] in requested_ns]
-    for (name, ids), (begin_ns, end_ns) in zip(episodes, pairwise([*starts_ns, main.end]), strict=False):
-        episode, seconds = by_name[name], _seconds(max(0, end_ns - begin_ns))
-        yield Played(
-            episode.family, name, seconds, effective.issuperset(ids), episode.choices, labels_of(episode, to_blame=True)
-        )
+    effective_ids = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
+    scripted = _scripted_episodes(script)
+    starts_ns = [requested_ns[each.fault_ids[0]] for each in scripted if each.fault_ids[0] in requested_ns]
+    durations_ns = [max(0, end_ns - begin_ns) for begin_ns, end_ns in pairwise([*starts_ns, main.end])]
+    for (name, fault_ids), duration_ns in zip(scripted, durations_ns, strict=False):
+        episode, is_complete = planned_by_name[name], effective_ids.issuperset(fault_ids)
+        labels = labels_of(episode, to_blame=True)
+        yield Played(episode.family, name, _seconds(duration_ns), is_complete, episode.choices, labels)
 
 
 def _elections(run: RunModel, main: Gap) -> list[int]:
@@ -298,15 +309,16 @@ def _elections(run: RunModel, main: Gap) -> list[int]:
 
 
 def _followers(run: RunModel) -> int:
-    def is_replica(timeline: NodeTimeline) -> bool:
-        return any(state.role in ("leader", "follower") for state in timeline.states)
-
-    sizes = [sum(map(is_replica, group.timelines.values())) for group in run.groups.values()]
+    sizes = [len([each for each in group.timelines.values() if _is_replica(each)]) for group in run.groups.values()]
     return max(0, min(sizes, default=0) - 1)
 
 
-def _unanswered_s(faults: Iterable[Fault], main: Gap) -> tuple[float, ...]:
-    """A system without a leader records other names for these variants, so it has none."""
+def _is_replica(timeline: NodeTimeline) -> bool:
+    return any(state.role in ("leader", "follower") for state in timeline.states)
+
+
+def _leader_outages_s(faults: Iterable[Fault], main: Gap) -> tuple[float, ...]:
+    """Returns how long those faults lasted that took only the leader away. A system without a leader has none."""
     outages = (fault for fault in faults if fault.variant in LEADER_OUTAGES and fault.effects & OUTAGES)
     return tuple(_seconds(Gap(*fault.surely_ns(main.end)).length) for fault in outages)
 
@@ -326,13 +338,16 @@ def awaited_by(details: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
 
 
 def _fired(trigger: Fault) -> Iterator[tuple[str, str]]:
-    """The end of a trigger lists all steps that fired, and its beginning only the first."""
-    if trigger.effective and trigger.begun is not None:
-        evidence = mappings(mapping(trigger.ended and trigger.ended.evidence).get(STEPS))
-        for step, fired in zip(trigger.details[STEPS], evidence or [mapping(trigger.begun.evidence)], strict=False):
-            point = crash_point_of(fired)
-            if step["on"] not in CHAIN_EVENTS:
-                yield point_event(point) if point else step["on"], step["do"]
+    """Yields the event and the action of each step of a trigger that fired at an event of a server."""
+    if not trigger.effective or trigger.begun is None:
+        return
+    # The end of a trigger has evidence for all steps that fired, and its beginning only for the first.
+    at_end = mappings(mapping(trigger.ended.evidence).get(STEPS)) if trigger.ended else []
+    for step, evidence in zip(trigger.details[STEPS], at_end or [mapping(trigger.begun.evidence)], strict=False):
+        if step["on"] not in CHAIN_EVENTS:
+            point = crash_point_of(evidence)
+            event = point_event(point) if point else step["on"]
+            yield event, step["do"]
 
 
 def _seconds(time_ns: float) -> float:
@@ -343,39 +358,56 @@ def _within(time_ns: int, periods: Iterable[Gap]) -> bool:
     return any(period.begin <= time_ns <= period.end for period in periods)
 
 
-def _moments(run: RunModel, folder: RunFolder, main: Gap) -> Iterator[_Occurrence]:
-    """Yields the events of the main phase."""
+def _crash_point_events(folder: RunFolder, main: Gap) -> Iterator[_TimedEvent]:
     # The harness syncs all files just before the main phase, and the times of crash points are approximate.
     after_first_sync = Gap(main.begin + round(START_S * NS), main.end)
     for seen in read_crash_points(folder.path):
         if seen.crash_point.path == REMOVED:  # nothing of such a file survives a crash
             continue
+        event = point_event(seen.crash_point)
         is_routine = seen.count > ROUTINE_FACTOR * len(seen.times_ns)
         for time_ns in seen.times_ns:
-            if is_routine or _within(time_ns, [after_first_sync]):
-                yield _Occurrence(None if is_routine else time_ns, seen.node, point_event(seen.crash_point))
+            if is_routine:
+                yield _TimedEvent(None, seen.node, event)
+            elif _within(time_ns, [after_first_sync]):
+                yield _TimedEvent(time_ns, seen.node, event)
+
+
+def _log_events(run: RunModel, main: Gap) -> Iterator[_TimedEvent]:
+    """Yields the events in the logs of the main phase. Of lines that were logged at once, only the last counts."""
     for node in run.nodes:
-        lines = (line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main]))
-        events = [(line, event) for line in lines if (event := log_event(line.text, run.nodes))]
-        for (line, event), following in zip_longest(events, events[1:]):
-            if following is None or not _same_moment(line, following[0]):
-                yield _Occurrence(line.time, node, event)
+        lines = [line for line in run.log_lines(node)[:MAX_LINES] if line.time is None or _within(line.time, [main])]
+        events: list[_TimedEvent] = []
+        previous = None
+        for line in lines:
+            if event := log_event(line.text, run.nodes):
+                if previous is not None and _same_moment(previous, line):
+                    events.pop()
+                events.append(_TimedEvent(line.time, node, event))
+                previous = line
+        yield from events
 
 
 def _same_moment(line: Line, following: Line) -> bool:
     """Returns True if the server had no time for any I/O between two lines, so that one trigger covers both."""
     first, second = line.timestamp, following.timestamp
-    return bool(first and second and first.resolution <= MOMENT_NS and abs(second.time - first.time) < MOMENT_NS)
+    if not first or not second:
+        return False
+    return first.resolution <= MOMENT_NS and abs(second.time - first.time) < MOMENT_NS
 
 
 class _Period(NamedTuple):
-    """A situation held during `gap`, on these `nodes` or else on all."""
+    """A time during which some nodes were in a situation."""
 
     situation: str
     gap: Gap
     nodes: Sequence[str] = ()
+    """Empty if it concerns all nodes."""
 
-    def covers(self, node: str) -> bool:
+    def includes(self, time_ns: int) -> bool:
+        return self.gap.begin <= time_ns <= self.gap.end
+
+    def concerns(self, node: str) -> bool:
         return not self.nodes or node in self.nodes
 
 
@@ -384,12 +416,15 @@ def _periods(faults: Sequence[Fault], elections: Iterable[int], service: _Servic
     end_ns = service.main.end
     for fault in faults:
         if fault.effects & CRASHES:
-            begin_ns = fault.from_ns if Effect.RESTARTS_PROCESS in fault.effects else fault.surely_ns(end_ns)[1]
+            _, healing_ns = fault.surely_ns(end_ns)
+            begin_ns = fault.from_ns if Effect.RESTARTS_PROCESS in fault.effects else healing_ns
             yield _Period(START_UP, Gap(begin_ns, fault.to_ns(end_ns)), fault.names("targets"))
-    yield from (_Period(ELECTION, service.election_period(time_ns)) for time_ns in elections)
+    for time_ns in elections:
+        yield _Period(ELECTION, service.election_period(time_ns))
     for fault in reversed(faults):
         if fault.effects & OUTAGES:
-            yield _Period(CATCH_UP, Gap(fault.surely_ns(end_ns)[1], fault.to_ns(end_ns) + AFTERMATH_NS))
+            _, healing_ns = fault.surely_ns(end_ns)
+            yield _Period(CATCH_UP, Gap(healing_ns, fault.to_ns(end_ns) + AFTERMATH_NS))
         elif not fault.effects & IMPAIRMENTS:
             yield _Period(fault.kind, Gap(fault.from_ns, fault.to_ns(end_ns)))
 
@@ -401,20 +436,37 @@ def _outages(faults: Sequence[Fault], main: Gap) -> Iterator[_Period]:
             yield _Period(OUTAGE, Gap(fault.from_ns, fault.to_ns(main.end) + AFTERMATH_NS), victims(fault))
 
 
-def _count_situations(
-    moments: Iterable[_Occurrence], periods: Sequence[_Period], outages: Sequence[_Period]
-) -> dict[str, Counter[str]]:
+def _count_events(
+    timed_events: Iterable[_TimedEvent], faults: Sequence[Fault], elections: Sequence[int], service: _Service
+) -> dict[str, dict[str, int]]:
+    """Returns how often each event occurred in each situation, for at most MAX_EVENTS events."""
+    periods, outages = list(_periods(faults, elections, service)), list(_outages(faults, service.main))
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for time_ns, node, event in moments:
-        situation = next((each.situation for each in _at(time_ns, periods) if each.covers(node)), STEADY)
-        # The other states would wait for such a line in vain: in a healthy cluster, or on the wrong node.
-        if event.startswith(LOG) and (ongoing := _at(time_ns, outages)):
-            is_absent = any(each.covers(node) for each in ongoing)
-            if situation == STEADY or (situation == CATCH_UP and not is_absent):
-                situation = OUTAGE
-        counts[event][situation] += 1
-    return counts
+    for each in timed_events:
+        counts[each.event][_situation_of(each, periods, outages)] += 1
+    if elections:
+        for event in STATUS_EVENTS:
+            counts[event][ELECTION] = len(elections)
+    # The chance combinations of unsynced changes are the first to be dropped, and then the rarest events.
+    ranked = sorted(counts, key=lambda event: (_has_several_unsynced(event), -counts[event].total()))
+    return {event: dict(counts[event]) for event in ranked[:MAX_EVENTS]}
 
 
-def _at(time_ns: int | None, periods: Iterable[_Period]) -> list[_Period]:
-    return [each for each in periods if time_ns is not None and each.gap.begin <= time_ns <= each.gap.end]
+def _situation_of(timed: _TimedEvent, periods: Sequence[_Period], outages: Sequence[_Period]) -> str:
+    time_ns, node, event = timed
+    if time_ns is None:
+        return STEADY
+    situation = next((each.situation for each in periods if each.includes(time_ns) and each.concerns(node)), STEADY)
+    ongoing = [each for each in outages if each.includes(time_ns)]
+    if not event.startswith(LOG) or not ongoing:
+        return situation
+    # A trigger would wait for this line in vain in a healthy cluster, or on the node that is catching up.
+    was_away = any(each.concerns(node) for each in ongoing)
+    if situation == STEADY or (situation == CATCH_UP and not was_away):
+        return OUTAGE
+    return situation
+
+
+def _has_several_unsynced(event: str) -> bool:
+    point = crash_point_in(event)
+    return point is not None and len(point.unsynced) > 1

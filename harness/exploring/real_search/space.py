@@ -1,4 +1,8 @@
-"""What a search of real nodes may vary. An option that the user gives is fixed, or is the pool to choose from."""
+"""What a search of real nodes may vary: its workloads, its kinds of fault and the servers' settings.
+
+`--workload` and `--nemesis` give the *pool* that each run chooses from. Without them, the pool has everything that the
+system claims to support or to survive. Any other option that the user gives is the same in all runs.
+"""
 
 from __future__ import annotations
 
@@ -35,6 +39,7 @@ UNSUPPORTED: Final = {
     **dict.fromkeys(("steered", "unattended", "opens"), "its runs are not interactive"),
     "keep": "it removes each run's cluster",
 }
+"""The options that a search refuses, each with the reason."""
 LOCAL: Final = "local"
 LOCAL_NOTICE: Final = (
     "using local processes, which start faster: --cluster docker adds packet loss, CPU and memory faults"
@@ -49,7 +54,7 @@ ACTIONS: Final = {
     "terminate": ("shutdowns", Effect.STOPS_PROCESS),
     **dict.fromkeys(CALL_ACTIONS, ("disks", Effect.IMPAIRS_DISK)),
 }
-"""The actions of triggers. Each is used if some kind of fault in the pool has this capability and effect."""
+"""For each action of a trigger, a capability and an effect. It is used if a kind of fault in the pool has both."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -63,9 +68,9 @@ class SearchSpace:
     actions: Mapping[str, str]
     """The available actions of triggers, each with the kind of fault that it resembles."""
     settings: Mapping[str, Sequence[str]]
-    """The safe NAME=VALUE settings of each parameter that the user has not set, other than its default,
-    unless that is the first."""
+    """For each server parameter that the user has not set, the NAME=VALUE settings to try. Most runs use the first."""
     resizable: bool
+    """True if the search may choose the number of nodes."""
 
     @property
     def has_faulty_disks(self) -> bool:
@@ -73,6 +78,7 @@ class SearchSpace:
 
     @cached_property
     def own_kinds(self) -> set[str]:
+        """The kinds of fault in the pool that the system or a file of the user defines."""
         return _own_kinds(self.plan) & self.kinds.keys()
 
     @cached_property
@@ -83,41 +89,47 @@ class SearchSpace:
 
     @cached_property
     def supporting_roles(self) -> list[str]:
+        """The roles that clients do not connect to."""
         return [*dict.fromkeys(self.roles[name] for name in self.plan.topology.supporting_nodes)]
 
     @cached_property
     def dependencies(self) -> list[tuple[str, str]]:
-        """Each role that calls another one, with that other role."""
+        """The pairs of roles in which the first calls the second."""
+        roles = set(self.roles.values())
         pairs = {(node.role, called) for node in self.plan.topology for called in node.calls}
-        return sorted(pair for pair in pairs if {*self.roles.values()}.issuperset(pair))
+        return sorted(pair for pair in pairs if roles.issuperset(pair))
 
     @cached_property
     def keeps_data_elsewhere(self) -> bool:
-        """True if the nodes that clients connect to leave the work to other roles."""
+        """True if the nodes that clients connect to leave the work to other roles, as in an application."""
+        if not self.supporting_roles:
+            return False
         front = [node for node in self.plan.topology if node.clients]
-        has_workers = len(front) == 1 or self.plan.experiment.read_mode == "eventual"
-        return bool(self.supporting_roles) and all(node.stateless or (has_workers and node.calls) for node in front)
+        # A front end may have a volume and still hand its work on, unless it looks like a set of consistent replicas.
+        may_delegate = len(front) == 1 or self.plan.experiment.read_mode == "eventual"
+        return all(node.stateless or (may_delegate and node.calls) for node in front)
 
     def can_target(self, kind: str, role: str) -> bool:
-        """Returns whether the pool has this kind of fault for a role."""
-        named = {variant.partition(IN_ROLE)[2] for variant in self.kinds[kind].variants}
-        return role in named or ("" in named and role not in self.supporting_roles)
+        """Returns whether the pool has this kind of fault for a role. Variants without a role spare supporting ones."""
+        variant_roles = {variant.partition(IN_ROLE)[2] for variant in self.kinds[kind].variants}
+        return role in variant_roles or ("" in variant_roles and role not in self.supporting_roles)
 
     @property
     def staged_kinds(self) -> list[str]:
-        """The kinds that must visit every node, in the order of their stages."""
-        stages = {name: stage_of(kind) for name, kind in self.kinds.items()}
-        return sorted(filter(stages.__getitem__, stages), key=stages.__getitem__)
+        """The kinds of fault that must visit every node, such as an upgrade, in the order of their stages."""
+        staged = [name for name, kind in self.kinds.items() if stage_of(kind)]
+        return sorted(staged, key=lambda name: stage_of(self.kinds[name]))
 
     def allows(self, episode: Episode, replicas: Sequence[str]) -> bool:
         """Returns whether the search may inject every fault of an episode into a cluster with these replicas."""
         return all(self._allows(fault, replicas) for fault in episode.faults)
 
     def _allows(self, fault: Fault, replicas: Sequence[str]) -> bool:
-        if fault.actions:
+        if fault.actions:  # it is a trigger
             needs_disk = any(step.disk_call for step in parse_steps(fault.details or {}))
             return self.actions.keys() >= set(fault.actions) and (self.has_faulty_disks or not needs_disk)
-        if (kind := self.kinds.get(fault.kind)) is None:
+        kind = self.kinds.get(fault.kind)
+        if kind is None:
             return False
         if fault.details is None:
             return fault.variant in kind.variants
@@ -127,14 +139,19 @@ class SearchSpace:
         return self._may_target(fault.kind, fault.details) and _accepts(kind, fault.details, nodes)
 
     def _may_target(self, kind: str, details: Mapping[str, Any]) -> bool:
-        """If the pool has a kind only for some roles, a fault must name those, or a link with one of them."""
+        """Returns False if the pool has a kind of fault only for some roles, and these details do not keep to them."""
         if any(IN_ROLE not in variant for variant in self.kinds[kind].variants):
             return True
-        places = [*([node] for node in details.get("nodes", ())), *details.get("links", ())]
-        return bool(places) and all(any(self.can_target(kind, role) for role in place) for place in places)
+        nodes, links = details.get("nodes", ()), details.get("links", ())
+        if not nodes and not links:
+            return False
+        allows_nodes = all(self.can_target(kind, role) for role in nodes)
+        allows_links = all(self.can_target(kind, source) or self.can_target(kind, target) for source, target in links)
+        return allows_nodes and allows_links
 
 
 def _accepts(kind: FaultKind, details: Mapping[str, Any], nodes: Sequence[str]) -> bool:
+    """Returns whether a kind of fault understands these details, in a cluster of these nodes."""
     try:
         check_command(Begin("it", kind.name, exact=details), {kind.name: kind}, nodes)
     except BadInput:
@@ -154,43 +171,54 @@ def effects_of_kind(kind: FaultKind) -> Effects:
 
 def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
     """Validates normalized options. Returns the space and a possibly empty notice. Raises BadInput or CannotRun."""
-    for key in UNSUPPORTED.keys() & options.keys():
-        raise BadInput(f"A search cannot use the option {OPTIONS[key].name!r}, because {UNSUPPORTED[key]}.")
-    for pattern in options.get("expected", ()):
-        if split_pattern(pattern)[1] == "":
-            raise BadInput(f"{pattern!r} lacks the text after 'containing'.")
-    backend = {"cluster": LOCAL} if (is_local := _prefers_local(options)) else {}
-    plan, notice = prepare_plan({"nemesis": [ALL], **options, **backend})
-    notice = "\n".join(filter(None, [LOCAL_NOTICE if is_local else "", notice]))
+    _check_options(options)
+    plan, notice = _choose_backend(options)
     options = {**options, "cluster": plan.experiment.cluster}
-    unclaimed: Effects = frozenset()
+    excluded: Effects = frozenset()
     if list(options.get("nemesis", [ALL])) == [ALL]:
-        unclaimed = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
-        plan, _ = prepare_plan({**options, "nemesis": _claimed_faults(plan, unclaimed) or [NONE]})
-    claimed = {name: without_effects(kind, unclaimed) for name, kind in plan.kinds.items() if not is_triggered(kind)}
-    kinds = {name: kind for name, kind in claimed.items() if kind is not None}
-    actions = _actions(kinds, plan)
+        # By default, the search injects only what the system claims to survive.
+        excluded = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
+        plan, _ = prepare_plan({**options, "nemesis": _default_faults(plan, excluded) or [NONE]})
+    allowed = {name: without_effects(kind, excluded) for name, kind in plan.kinds.items() if not is_triggered(kind)}
+    kinds = {name: kind for name, kind in allowed.items() if kind is not None}
+    has_triggers = "triggers" in plan.backend.capabilities and "triggers" not in plan.limitations
     fixed_size = plan.backend.provides_servers or plan.experiment.inventory or isinstance(plan.system, AssignsRoles)
     space = SearchSpace(
         options=options,
         plan=plan,
-        workloads=plan.experiment.workload if "workload" in options else _claimed_workloads(plan),
+        workloads=plan.experiment.workload if "workload" in options else _default_workloads(plan),
         kinds=kinds,
-        actions=actions if "triggers" in plan.backend.capabilities and "triggers" not in plan.limitations else {},
+        actions=_actions(kinds, plan) if has_triggers else {},
         settings=_safe_settings(plan.system, options.get("param", ())),
         resizable=not fixed_size,
     )
     return space, notice
 
 
+def _check_options(options: Mapping[str, Any]) -> None:
+    for key, reason in UNSUPPORTED.items():
+        if key in options:
+            raise BadInput(f"A search cannot use the option {OPTIONS[key].name!r}, because {reason}.")
+    for pattern in options.get("expected", ()):
+        if split_pattern(pattern)[1] == "":
+            raise BadInput(f"{pattern!r} lacks the text after 'containing'.")
+
+
+def _choose_backend(options: Mapping[str, Any]) -> tuple[Plan, str]:
+    """Returns a plan on the backend that the search will use, and a possibly empty notice."""
+    if not _prefers_local(options):
+        return prepare_plan({"nemesis": [ALL], **options})
+    plan, notice = prepare_plan({"nemesis": [ALL], **options, "cluster": LOCAL})
+    return plan, f"{LOCAL_NOTICE}\n{notice}" if notice else LOCAL_NOTICE
+
+
 def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:
     """Returns the built-in actions that the pool allows, and those of the system's own faults that can take a node."""
-    actions = {
-        action: name
-        for action, (needs, effect) in ACTIONS.items()
-        for name, kind in reversed([*kinds.items()])
-        if kind.needs == needs and effect in effects_of_kind(kind)
-    }
+    actions: dict[str, str] = {}
+    for action, (needs, effect) in ACTIONS.items():
+        for name, kind in kinds.items():
+            if kind.needs == needs and effect in effects_of_kind(kind):
+                actions.setdefault(action, name)
     for name in sorted(_own_kinds(plan) & kinds.keys()):
         if not stage_of(kinds[name]) and _accepts(kinds[name], {"nodes": ["leader"]}, plan.node_names):
             actions.setdefault(name, name)
@@ -199,11 +227,8 @@ def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:
 
 def _prefers_local(options: Mapping[str, Any]) -> bool:
     """Returns whether to run a `--server` executable as local processes, where runs and faults take much less time."""
-    if (
-        options.get("cluster", AUTO) != AUTO
-        or "server" not in options
-        or not BACKEND_OPTIONS.keys().isdisjoint(options)
-    ):
+    has_chosen_backend = options.get("cluster", AUTO) != AUTO or any(name in options for name in BACKEND_OPTIONS)
+    if has_chosen_backend or "server" not in options:
         return False
     local = load_backend(LOCAL)
     try:
@@ -213,7 +238,7 @@ def _prefers_local(options: Mapping[str, Any]) -> bool:
     return not local.unavailable() and next(iter(local.diagnose())).ok
 
 
-def _claimed_workloads(plan: Plan) -> list[str]:
+def _default_workloads(plan: Plan) -> list[str]:
     """Returns the workloads that the system lists, or else all that it can serve with the read modes that it has."""
     names = []
     for name in traits(plan.system).workloads or resolve_workloads([ALL], plan.system):
@@ -223,18 +248,14 @@ def _claimed_workloads(plan: Plan) -> list[str]:
     return names
 
 
-def _claimed_faults(plan: Plan, unclaimed: Effects) -> list[str]:
-    """Adds the faults of clients and the system's own opt-in faults to all others, and leaves out those that it may not
-    promise to survive."""
-    opt_in = [CLIENT_NETWORK, *plugins.contributed(plan.system, "fault")]
-    own = {
-        kind.name: kind
-        for kind in opt_in
-        if declared_by(kind) is not None
-        and kind.needs in plan.backend.capabilities
-        and kind.needs not in plan.limitations
-    }
-    return [name for name, kind in {**plan.kinds, **own}.items() if without_effects(kind, unclaimed) is not None]
+def _default_faults(plan: Plan, excluded: Effects) -> list[str]:
+    """Returns the plan's kinds of fault and the usable opt-in ones, unless all variants have an `excluded` effect."""
+    kinds = dict(plan.kinds)
+    for kind in (CLIENT_NETWORK, *plugins.contributed(plan.system, "fault")):
+        is_available = kind.needs in plan.backend.capabilities and kind.needs not in plan.limitations
+        if is_available and declared_by(kind) is not None:
+            kinds[kind.name] = kind
+    return [name for name, kind in kinds.items() if without_effects(kind, excluded) is not None]
 
 
 def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]:
@@ -249,6 +270,6 @@ def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]
 
 
 def _safe_values(parameter: Parameter) -> list[Any]:
-    """Most runs use the first, even if it is the default."""
+    """Returns the values to try. The default is among them only if it is the first safe one, which most runs use."""
     others = [value for value in parameter.safe if value != parameter.default]
     return [parameter.default, *others] if others and parameter.safe[0] == parameter.default else others

@@ -1,9 +1,12 @@
-"""Says what a search of real nodes, or one of its runs, has reached, and warns of what it has not."""
+"""Reports what a search of real nodes has reached, and warns of what it has not tested.
+
+Everything here is derived from the `Reach` of each run (reach.py), for the terminal, the search's page and `--json`.
+"""
 
 from __future__ import annotations
 
 import re
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
@@ -24,6 +27,8 @@ _SNAPSHOT_WORDS: Final = re.compile(r"(?<!no )snap ?shot(?! isolation)|state tra
 
 @dataclass
 class FamilyTotal:
+    """How much the search has played of one family of episodes."""
+
     episodes: int = 0
     complete: int = 0
     """In this many episodes, all faults took effect and the trigger fired."""
@@ -31,12 +36,15 @@ class FamilyTotal:
 
 
 class ItemRow(NamedTuple):
-    """One event of the list, with the actions that struck at it, and those that only waited for it."""
+    """A row in the page's table of crash points and events."""
 
     event: str
     situation: str
+    """The situation in which the event mostly occurred."""
     fired: dict[str, int]
+    """How often a trigger performed each action at the event."""
     never_fired: list[str]
+    """The actions of the triggers that waited for the event in vain."""
 
 
 @dataclass(frozen=True)
@@ -50,44 +58,54 @@ class Reached:
     writes: int
     writes_during_faults: int
     events_seen: dict[str, int]
-    """The number of different events: changes of leader, lines that mention a snapshot, and other lines."""
+    """The number of different events other than crash points, by topic: "election", "snapshot" or "other"."""
     events_interrupted: dict[str, dict[str, int]]
-    """For each event, how often each action hit it."""
+    """For each of those events, how often a trigger performed each action at it."""
     crash_points_seen: int
     crash_points_tried: int
     disk_calls_seen: int
-    """The crash points had this many different pairs of a call and a file."""
+    """The number of different crash points if their unsynced changes are ignored."""
     disk_calls_tried: int
     families: dict[str, FamilyTotal]
 
     def facts(self) -> list[str]:
-        episodes = sum(total.episodes for total in self.families.values())
-        return [
-            *([plural(episodes, "episode")] if episodes else []),
-            *([plural(self.elections, "election")] if self.has_leader else []),
-            plural(self.writes, "write"),
-            f"no writes for {self.stalled_share:.0%} of the time",
-        ]
+        facts = []
+        if episodes := sum(total.episodes for total in self.families.values()):
+            facts.append(plural(episodes, "episode"))
+        if self.has_leader:
+            facts.append(plural(self.elections, "election"))
+        return [*facts, plural(self.writes, "write"), f"no writes for {self.stalled_share:.0%} of the time"]
 
     def coverage(self) -> str:
-        """Says how many families of episodes took effect, and how many crash points and events were struck at."""
+        """Says how many families of episodes took effect, and at how many crash points and events a trigger fired."""
+        effective_families = [name for name, total in self.families.items() if total.complete]
         figures = {
-            "families of episodes": (sum(total.complete > 0 for total in self.families.values()), len(self.families)),
+            "families of episodes": (len(effective_families), len(self.families)),
             "crash points by call and file": (self.disk_calls_tried, self.disk_calls_seen),
             "events": (len(self.events_interrupted), sum(self.events_seen.values())),
         }
         return ", ".join(f"{tried} of {known} {what}" for what, (tried, known) in figures.items() if known)
 
 
+def _measured(outcomes: Sequence[Outcome]) -> list[Reach]:
+    return [outcome.reach for outcome in outcomes if outcome.reach]
+
+
+def _fired_actions(runs: Sequence[Reach]) -> dict[str, Counter[str]]:
+    """Returns how often a trigger performed each action at each event, both in alphabetical order."""
+    fired: dict[str, Counter[str]] = {}
+    for event, action in sorted(pair for run in runs for pair in run.interrupted):
+        fired.setdefault(event, Counter())[action] += 1
+    return fired
+
+
 def add_up(outcomes: Sequence[Outcome]) -> Reached:
-    runs = [outcome.reach for outcome in outcomes if outcome.reach]
+    runs = _measured(outcomes)
     seconds = sum(run.seconds for run in runs)
-    interrupted: dict[str, dict[str, int]] = {}
-    for (event, action), count in sorted(Counter(pair for run in runs for pair in run.interrupted).items()):
-        interrupted.setdefault(event, {})[action] = count
-    seen = {event for run in runs for event in run.events} | interrupted.keys()
-    tried_points = {event for event in interrupted if crash_point_in(event)}
-    points = tried_points | {event for event in seen if crash_point_in(event)}
+    fired = _fired_actions(runs)
+    seen = {event for run in runs for event in run.events} | fired.keys()
+    points = {event for event in seen if crash_point_in(event)}
+    tried_points = points & fired.keys()
     return Reached(
         seconds=round(seconds, 3),
         stalled_share=round(sum(run.stalled_s for run in runs) / seconds, 3) if seconds else 0.0,
@@ -96,7 +114,7 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
         writes=sum(run.writes for run in runs),
         writes_during_faults=sum(run.writes_during_faults for run in runs),
         events_seen=dict(Counter(sorted(map(_topic, seen - points)))),
-        events_interrupted={event: actions for event, actions in interrupted.items() if event not in points},
+        events_interrupted={event: dict(actions) for event, actions in fired.items() if event not in points},
         crash_points_seen=len(points),
         crash_points_tried=len(tried_points),
         disk_calls_seen=len({listed_events(point)[0] for point in points}),
@@ -107,55 +125,68 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
 
 def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
     totals = {family: FamilyTotal() for run in runs for family in run.families}
-    for played in (played for run in runs for played in run.episodes):
-        total = totals.setdefault(played.family, FamilyTotal())
-        total.episodes += 1
-        total.complete += played.complete
-        total.seconds = round(total.seconds + played.seconds, 3)
+    for run in runs:
+        for played in run.episodes:
+            total = totals.setdefault(played.family, FamilyTotal())
+            total.episodes += 1
+            total.seconds = round(total.seconds + played.seconds, 3)
+            if played.complete:
+                total.complete += 1
     return dict(sorted(totals.items()))
 
 
 def item_rows(outcomes: Sequence[Outcome]) -> list[ItemRow]:
-    """Returns a row for each listed event. Pairs of call and file come first, and log events last."""
+    """Returns a row for each event that items.py lists, or that a trigger has waited for."""
     runs = observed(outcomes)
-    situations = count_situations(runs)
-    armed = {pair for run in runs for pair in run.reach.armed}
-    rows = {event: ItemRow(event, "", {}, []) for event, _ in armed}
-    rows |= {event: ItemRow(event, counts.most_common(1)[0][0], {}, []) for event, counts in situations.items()}
-    for seen, action in sorted(pair for run in runs for pair in run.reach.interrupted):
-        general, *particular = listed_events(seen)
-        for event in (general, *filter(rows.__contains__, particular)):
-            fired = rows.setdefault(event, ItemRow(event, "", {}, [])).fired
-            fired[action] = fired.get(action, 0) + 1
-    for event, action in sorted(armed):
-        if action not in rows[event].fired:
-            rows[event].never_fired.append(action)
-    return sorted(rows.values(), key=_position)
+    situations = {event: counts.most_common(1)[0][0] for event, counts in count_situations(runs).items()}
+    armed = sorted({pair for run in runs for pair in run.reach.armed})
+    events = {*situations, *(event for event, _ in armed)}
+    fired: dict[str, Counter[str]] = defaultdict(Counter)
+    for seen, actions in _fired_actions([run.reach for run in runs]).items():
+        general, *with_one_change = listed_events(seen)
+        events.add(general)
+        for event in (general, *with_one_change):
+            fired[event].update(actions)
+    rows = []
+    for event in sorted(events, key=_table_order):
+        never_fired = [action for awaited, action in armed if awaited == event and action not in fired[event]]
+        rows.append(ItemRow(event, situations.get(event, ""), dict(fired[event]), never_fired))
+    return rows
 
 
-def _position(row: ItemRow) -> tuple[bool, bool, str]:
-    point = crash_point_in(row.event)
-    return point is None, point is not None and bool(point.unsynced), row.event
+def _table_order(event: str) -> tuple[int, str]:
+    """Returns a sort key: crash points without an unsynced change, then those with one, and then all other events."""
+    point = crash_point_in(event)
+    if point is None:
+        return 2, event
+    return (1 if point.unsynced else 0), event
 
 
 def service_coverage(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     """Yields a line for each role and connection of an application: the faults that hit it, and those that did not."""
-    runs = [outcome.reach for outcome in outcomes if outcome.reach]
+    runs = _measured(outcomes)
     if not space.keeps_data_elsewhere or any(run.followers for run in runs):
         return
-    calls = sorted({*space.dependencies, *(pair for run in runs for pair in run.connections)})
-    places: dict[str, Sequence[str]] = {role: [role] for role in space.roles.values()}
-    places |= {connection_name(pair): pair for pair in calls}
-    for place, roles in places.items():
-        hit = sorted({name for run in runs for name in run.hits.get(place, ())})
-        kinds = [name for name, kind in space.kinds.items() if (kind.needs in BETWEEN_NODES) == (len(roles) == 2)]
-        missed = [name for name in kinds if name not in hit and any(space.can_target(name, role) for role in roles)]
-        yield f"{place}: {', '.join(hit) or 'no fault'}" + (f" (not: {', '.join(missed)})" if missed else "")
+    link_kinds = [name for name, kind in space.kinds.items() if kind.needs in BETWEEN_NODES]
+    node_kinds = [name for name in space.kinds if name not in link_kinds]
+    for role in dict.fromkeys(space.roles.values()):
+        yield _coverage_line(role, [kind for kind in node_kinds if space.can_target(kind, role)], runs)
+    observed_calls = {pair for run in runs for pair in run.connections}
+    for caller, called in sorted({*space.dependencies, *observed_calls}):
+        possible = [kind for kind in link_kinds if space.can_target(kind, caller) or space.can_target(kind, called)]
+        yield _coverage_line(connection_name(caller, called), possible, runs)
+
+
+def _coverage_line(place: str, possible_kinds: Sequence[str], runs: Sequence[Reach]) -> str:
+    hit = sorted({name for run in runs for name in run.hits.get(place, ())})
+    missed = [kind for kind in possible_kinds if kind not in hit]
+    line = f"{place}: {', '.join(hit) or 'no fault'}"
+    return f"{line} (not: {', '.join(missed)})" if missed else line
 
 
 def avoided_in(outcomes: Sequence[Outcome]) -> list[str]:
-    """Says what some runs have left out, and how many."""
-    counts = Counter(label for outcome in outcomes if outcome.reach for label in outcome.reach.avoided)
+    """Returns a phrase for each label that runs have avoided, with the number of those runs."""
+    counts = Counter(label for run in _measured(outcomes) for label in run.avoided)
     return [f"{label} (in {count} of {plural(len(outcomes), 'run')})" for label, count in counts.most_common()]
 
 
@@ -167,7 +198,7 @@ def _topic(event: str) -> str:
 
 def version_notice(outcomes: Sequence[Outcome]) -> str | None:
     """Says that the latest build logs events that no earlier one did, which the search then tries first."""
-    runs = [outcome.reach for outcome in outcomes if outcome.reach]
+    runs = _measured(outcomes)
     earlier = {event for run in runs if run.build != runs[-1].build for event in run.events}
     new = {event for run in runs if run.build == runs[-1].build for event in run.events} - earlier
     if not earlier or not new:
@@ -177,28 +208,31 @@ def version_notice(outcomes: Sequence[Outcome]) -> str | None:
 
 def describe_run(outcome: Outcome) -> str:
     """Returns two lines: what the run tried, and what came of it."""
-    choices = outcome.choices
     faults = plural(sum(outcome.faults.values()), "fault") if outcome.faults else "no faults"
-    tried = ["+".join(choices["workload"]), faults, *choices["param"]]
+    tried = ["+".join(outcome.choices["workload"]), faults, *outcome.choices["param"]]
     if outcome.reach and outcome.reach.background:
         tried.append(outcome.reach.background)
-    verdict = "expected failure" if outcome.expected and not outcome.findings else outcome.verdict.value
-    if outcome.shortfalls:
-        verdict = f"no anomaly, but too few of: {', '.join(outcome.shortfalls)}"
-    elif outcome.reasons and not outcome.findings:
-        verdict += f" ({outcome.reasons[0]})"
     facts = f"; {', '.join(add_up([outcome]).facts())}" if outcome.reach else ""
-    return f"run {outcome.number}: {', '.join(tried)}\n  {verdict}{facts}"
+    return f"run {outcome.number}: {', '.join(tried)}\n  {_describe_verdict(outcome)}{facts}"
+
+
+def _describe_verdict(outcome: Outcome) -> str:
+    if outcome.shortfalls:
+        return f"no anomaly, but too few of: {', '.join(outcome.shortfalls)}"
+    if outcome.findings:
+        return outcome.verdict.value
+    verdict = "expected failure" if outcome.expected else outcome.verdict.value
+    return f"{verdict} ({outcome.reasons[0]})" if outcome.reasons else verdict
 
 
 def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     """Yields what a search without a failure has not tested, each with its remedy."""
-    reached = add_up(outcomes)
+    runs, reached = _measured(outcomes), add_up(outcomes)
     if not reached.seconds:
         return
     if failure := calibration_failure(observed(outcomes)):
         yield failure
-    if forced := sorted({node for each in outcomes if each.reach for node in each.reach.forced}):
+    if forced := sorted({node for run in runs for node in run.forced}):
         yield (
             f"{', '.join(forced)} did not exit at a stop signal and had to be killed. To test a graceful stop, "
             "check that the signal reaches the server, or raise the grace period."
@@ -215,9 +249,8 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
             f"no write was served for {reached.stalled_share:.0%} of the time. Lower the servers' timeouts, "
             "raise --nemesis-interval, or use a less busy machine."
         )
-    if space.actions and not any(
-        event.startswith(LOG) for each in outcomes if each.reach for event in each.reach.events
-    ):
+    has_log_events = any(event.startswith(LOG) for run in runs for event in run.events)
+    if space.actions and not has_log_events:
         yield "the servers logged nothing during the faults, so triggers had no line to wait for. Raise the log level."
     elif space.kinds and not space.actions:
         yield "no trigger was used: they need kill, power, pause or partition faults on local or container nodes."
