@@ -22,7 +22,6 @@ from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
 from raftstorm.harness.execution.batch.progress import show_progress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
-from raftstorm.harness.exploring.candidate_runner import candidate_runner
 from raftstorm.harness.exploring.real_search.trials import open_trials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
@@ -30,7 +29,7 @@ from raftstorm.harness.exploring.real_shrink.recording import main_failure, read
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.trials import Target, keep_as_test
 from raftstorm.harness.exploring.scenario import Scenario
-from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, capture_failing_run
+from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan
 from raftstorm.harness.exploring.trial import findings_in
 from raftstorm.harness.run.checking.stored_run import check_run

@@ -10,6 +10,7 @@ and disk timings (forks of the `network` and `machine` streams).
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Sequence, Set
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from hashlib import blake2b
 from itertools import combinations, takewhile
@@ -24,13 +25,20 @@ from raftstorm.checkers.verdict import Verdict, merge
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
-from raftstorm.harness.execution.batch.runner import BatchRunner
+from raftstorm.harness.execution.batch.runner import BatchRunner, Executor
 from raftstorm.harness.execution.in_memory_check import check_simulated
 from raftstorm.harness.exploring.candidate import Candidate, CandidateOutcome, Goal, worthwhile_prefix
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.first_failure import SIMULATION
 from raftstorm.harness.exploring.scenario import Scenario, restrict_to_nodes, skip_start, truncate
-from raftstorm.harness.exploring.trial import FINAL_READS, Finding, Outcome, first_findings, unknown_reasons
+from raftstorm.harness.exploring.trial import (
+    FINAL_READS,
+    Finding,
+    Outcome,
+    first_findings,
+    outcome_of_dead_worker,
+    unknown_reasons,
+)
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.trigger import is_triggered, simpler_steps
 from raftstorm.harness.plugins.generator.base import NS
@@ -262,8 +270,9 @@ class Shrinker:
                 if self.progress.should_stop():
                     self._cut_short = True
                     return
-                comparable = base is not None and base.experiment == scenario.experiment
-                shared = worthwhile_prefix(base.script, scenario.script) if base and comparable else None
+                shared = None
+                if base is not None and base.experiment == scenario.experiment:
+                    shared = worthwhile_prefix(base.script, scenario.script)
                 yield Candidate(scenario.experiment, index, scenario.script, goal=self.goal, shared=shared)
 
         for candidate, outcome in self.runner.run(candidates(), self.progress.refresh):
@@ -334,11 +343,11 @@ def _thinned(scenario: Scenario) -> Iterator[Scenario]:
 
 def _truncations(scenario: Scenario, failed_after_s: float | None) -> Iterator[Scenario]:
     limit_s = scenario.experiment.time_limit
-    ends = [fault.until_s for fault in scenario.script.faults] + [
-        operation.time / NS for operation in scenario.script.operations
-    ]
-    limits_s = [share * limit_s for share in TRUNCATION_FRACTIONS] + [max(ends, default=0.0) + MARGIN_S]
-    limits_s += [] if failed_after_s is None else [failed_after_s + MARGIN_S]
+    ends_s = [fault.until_s for fault in scenario.script.faults]
+    ends_s += [operation.time / NS for operation in scenario.script.operations]
+    limits_s = [share * limit_s for share in TRUNCATION_FRACTIONS] + [max(ends_s, default=0.0) + MARGIN_S]
+    if failed_after_s is not None:
+        limits_s.append(failed_after_s + MARGIN_S)
     for shorter_s in sorted(limits_s):
         candidate = truncate(scenario, shorter_s)
         if candidate.experiment.time_limit <= 0.95 * limit_s:
@@ -350,10 +359,27 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
     names = node_names(scenario.experiment)
     if len(names) <= MIN_NODES:
         return
-    touched = [sum(repr(name) in repr(fault.exact) for fault in scenario.script.faults) for name in names]
-    subsets = sorted(
-        combinations(range(len(names)), MIN_NODES), key=lambda subset: -sum(touched[position] for position in subset)
-    )
-    for subset in subsets:
-        fewer = restrict_to_nodes(scenario, [names[position] for position in subset])
+    faults_on = {name: sum(repr(name) in repr(fault.exact) for fault in scenario.script.faults) for name in names}
+    for subset in sorted(combinations(names, MIN_NODES), key=lambda subset: -sum(faults_on[name] for name in subset)):
+        fewer = restrict_to_nodes(scenario, subset)
         yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, (0.0,)))
+
+
+def run_candidate(candidate: Candidate) -> Outcome:
+    """Raises BadInput if the node cannot be simulated; other errors go in the outcome."""
+    # The simulator must be imported after the node source is loaded.
+    from raftstorm.harness.exploring.candidate_simulation import CandidateSimulation, decide
+    from raftstorm.harness.exploring.checkpoint import resume
+
+    return decide(candidate, CandidateSimulation) if candidate.shared is None else resume(candidate)
+
+
+@contextmanager
+def candidate_runner(executor: Executor) -> Iterator[BatchRunner[Candidate, Outcome]]:
+    """Provides a batch runner for candidates, and ends this process's checkpoint afterwards."""
+    from raftstorm.harness.exploring.checkpoint import discard
+
+    try:
+        yield BatchRunner(executor, run_candidate, outcome_of_dead_worker)
+    finally:
+        discard()  # those of other processes end with them

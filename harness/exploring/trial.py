@@ -1,4 +1,8 @@
-"""A trial: one seed of an experiment, simulated and checked in memory, and reduced to a compact outcome."""
+"""A trial is one run of a search. This module defines its `Outcome`, and runs a trial in the simulator.
+
+A simulated trial is checked in memory, and only its outcome goes into the search's journal. Runs on real nodes have
+outcomes too (real_search/worker.py).
+"""
 
 from __future__ import annotations
 
@@ -72,6 +76,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     expected: str = ""
     """The `--expected` pattern that covers it."""
     id: str = ""
+    """Derived from the other fields, so that the journal and `--json` have it."""
     site: str = ""
     """The error and the location of a crash."""
     cannot_restart: bool = False
@@ -93,13 +98,11 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
         return msgspec.structs.replace(signature, site=self.site, cannot_restart=self.cannot_restart)
 
 
-# Extracts how much a run tested, so that a search can judge its coverage as a whole.
-#
-# A run is unknown if too few operations of some type succeeded, or if a kind of fault never took effect. Small runs
-# often are, although every checker examined all that they did. A search only needs enough of each in total.
-
-
 class _Count(NamedTuple):
+    """How many operations of one type succeeded in a run, or how many faults of one kind took effect.
+
+    With too few, the run is unknown. Small runs often are, so a search only requires enough in all runs together."""
+
     name: str
     reached: int
     needed: int
@@ -112,12 +115,14 @@ def coverage_counts(results: Sequence[Result]) -> dict[str, int]:
 
 def shortfalls(results: Sequence[Result]) -> dict[str, int]:
     """Returns the minimum of each count that is too low, or nothing if the run is unknown for another reason too."""
-    lacking = [
-        {count.name: count.needed for count in _counts(result) if count.reached < count.needed}
-        for result in results
-        if result.verdict is Verdict.UNKNOWN
-    ]
-    return {name: needed for each in lacking for name, needed in each.items()} if all(lacking) else {}
+    minimums: dict[str, int] = {}
+    for result in results:
+        if result.verdict is Verdict.UNKNOWN:
+            too_low = {count.name: count.needed for count in _counts(result) if count.reached < count.needed}
+            if not too_low:
+                return {}
+            minimums |= too_low
+    return minimums
 
 
 def _counts(result: Result) -> Iterator[_Count]:
@@ -185,14 +190,14 @@ TrialRunner = BatchRunner[Trial, Outcome]
 
 
 def trial_runner(executor: Executor) -> TrialRunner:
-    """Returns a batch runner for trials. If a worker dies, the runner records a harness error and continues."""
+    return BatchRunner(executor, run_trial, outcome_of_dead_worker)
 
-    def handle_error(trial: Trial, error: RaftstormError) -> Outcome:
-        if not isinstance(error, WorkerDied):
-            raise error
-        return Outcome(number=trial.number, seed=trial.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=str(error))
 
-    return BatchRunner(executor, run_trial, handle_error)
+def outcome_of_dead_worker(trial: Trial, error: RaftstormError) -> Outcome:
+    """Turns the death of a worker into a harness error, so that its batch continues. Raises any other error."""
+    if not isinstance(error, WorkerDied):
+        raise error
+    return Outcome(number=trial.number, seed=trial.experiment.seed or 0, verdict=Verdict.UNKNOWN, error=str(error))
 
 
 def run_trial(trial: Trial) -> Outcome:
@@ -225,8 +230,10 @@ def _simulate(trial: Trial, seed: int) -> Outcome:
     verdict, reasons = merge(result.verdict for result in results), unknown_reasons(results)
     findings = first_findings(results, simulated, history) if verdict is Verdict.INVALID else ()
     if findings and all(finding.expected for finding in findings):
-        reasons = reasons if any(phase["name"] == FINAL_READS for phase in simulated.phases) else (ENDED_EARLY,)
+        if not any(phase["name"] == FINAL_READS for phase in simulated.phases):
+            reasons = (ENDED_EARLY,)
         verdict = Verdict.UNKNOWN if reasons else Verdict.VALID
+    is_unknown_to_checkers = verdict is Verdict.UNKNOWN and ENDED_EARLY not in reasons
     return Outcome(
         seed=seed,
         verdict=verdict,
@@ -234,7 +241,7 @@ def _simulate(trial: Trial, seed: int) -> Outcome:
         expected=tuple(finding for finding in findings if finding.expected),
         reasons=reasons,
         counts=coverage_counts(results),
-        shortfalls=shortfalls(results) if verdict is Verdict.UNKNOWN and reasons == unknown_reasons(results) else {},
+        shortfalls=shortfalls(results) if is_unknown_to_checkers else {},
         windows=dict(sorted(simulated.windows.items())),
         virtual_s=round(simulated.end / 1e9, 3),
         digest=simulated.digest,
@@ -255,14 +262,22 @@ def first_findings(results: Iterable[Result], simulated: Simulated, history: His
 
 def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
     """Returns the findings in the content of a verdict.json."""
-    findings = []
-    for observed in flatten_groups(failure_groups({}, verdict)):
-        signature = observed.failure
-        checker = ": ".join(filter(None, (signature.workload, signature.checker)))
-        finding = Finding(checker, signature.kind, observed.text, signature.rule, observed.group, signature.pattern)
-        finding = msgspec.structs.replace(finding, site=signature.site, cannot_restart=signature.cannot_restart)
-        findings.append(msgspec.structs.replace(finding, returned=observed.returned))
-    return tuple(findings)
+    return tuple(map(_finding_of, flatten_groups(failure_groups({}, verdict))))
+
+
+def _finding_of(observed: ObservedFailure) -> Finding:
+    signature = observed.failure
+    return Finding(
+        checker=": ".join(filter(None, (signature.workload, signature.checker))),
+        kind=signature.kind,
+        text=observed.text,
+        rule=signature.rule,
+        group=observed.group,
+        expected=signature.pattern,
+        site=signature.site,
+        cannot_restart=signature.cannot_restart,
+        returned=observed.returned,
+    )
 
 
 def _count_effective_faults(history: History) -> Counter[str]:

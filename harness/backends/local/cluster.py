@@ -13,6 +13,7 @@ import sys
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 from random import SystemRandom
 from tempfile import TemporaryDirectory
@@ -79,10 +80,8 @@ class LocalCluster(Cluster):
         self._keep = keep
         self._faulty_disks = faulty_disks
         self._clock_rates = clock_rates or {}
-        self._probe_addresses, self._measuring_addresses = (
-            {name: f"{net}.{number}" for number, name in enumerate(node_names, start=1)}
-            for net in (_PROBES, _MEASUREMENTS)
-        )
+        self._probe_addresses = {name: f"{_PROBES}.{number}" for number, name in enumerate(node_names, 1)}
+        self._measuring_addresses = {name: f"{_MEASUREMENTS}.{number}" for number, name in enumerate(node_names, 1)}
         self._folder: Path | None = None
         self._ports = Ports()
         self._relay: RelayClient | None = None
@@ -103,17 +102,9 @@ class LocalCluster(Cluster):
         layouts = [node.layout for node in self._nodes]
         known = {port for layout in layouts for port in (layout.client_port, layout.peer_port, *layout.ports.values())}
         detector = RelayBypassDetector(str(self._folder), known)
-        return Capabilities(
+        return replace(
+            common,
             network=ShellNetwork(world, self._nodes, RelayBarrier(self._relay, self._probe_addresses), detector),
-            processes=common.processes,
-            shutdowns=common.shutdowns,
-            upgrades=common.upgrades,
-            clocks=common.clocks,
-            membership=common.membership,
-            replacements=common.replacements,
-            shell=common.shell,
-            triggers=common.triggers,
-            power=common.power,
             disks=common.disks or LocalDisks(world, self._nodes, system),
             resets=LocalResets(world, self._relay),
             packets=LocalPackets(world, self._nodes, self._relay, self._measuring_addresses),
@@ -260,14 +251,11 @@ def _make_folders(layouts: Sequence[Layout], source: Path) -> None:
         (Path(layout.code) / source.name).symlink_to(source)
 
 
-# Reserves loopback ports so that they are still free when a killed server restarts.
-#
-# The ports lie below the ephemeral range, and the harness keeps them bound without listening. A server can still bind
-# them with SO_REUSEADDR.
-
-
 class Ports:
-    """The ports reserved by one run."""
+    """Reserves loopback ports for one run, so that they are still free when a killed server restarts.
+
+    The ports lie below the ephemeral range, and the harness keeps them bound without listening. A server can still bind
+    them with SO_REUSEADDR."""
 
     def __init__(self) -> None:
         self._bound: list[socket.socket] = []

@@ -13,7 +13,10 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from hashlib import sha256
+from pathlib import Path
 from typing import Final
+
+import msgspec
 
 from raftstorm.harness.backends.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.backends.control.ssh import SshControl
@@ -22,7 +25,6 @@ from raftstorm.harness.backends.ssh import host_lock as claims
 from raftstorm.harness.backends.ssh.connections import HostConnections
 from raftstorm.harness.backends.ssh.host_lock import RUN_VARIABLE, Claim, new_claim, read_claim, run_helper
 from raftstorm.harness.backends.ssh.inventory import Host, Inventory
-from raftstorm.harness.backends.ssh.partition_bypass_check import FirewallBypassDetector
 from raftstorm.harness.backends.ssh.preflight import (
     DEFAULT_EPHEMERAL_PORTS,
     QUEUES_TEST,
@@ -32,24 +34,26 @@ from raftstorm.harness.backends.ssh.preflight import (
 )
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, uninterruptible
 from raftstorm.harness.errors import CannotRun, ControlError
+from raftstorm.harness.on_nodes import sockets
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
-from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.plugins.node.layout import DeclaredPorts, Layout, under
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Link
+from raftstorm.harness.plugins.node.layout import DeclaredPorts, under
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell import capabilities
-from raftstorm.harness.shell.execution import FaultError
+from raftstorm.harness.shell.execution import FaultError, python_command, run
 from raftstorm.harness.shell.firewall import PREFIX, Chains
 from raftstorm.harness.shell.link_blocking import PacketFilter
 from raftstorm.harness.shell.nfqueue_rules import Queueing
 from raftstorm.harness.shell.packet_faults import ShellPackets
-from raftstorm.harness.shell.partitions import ShellNetwork
+from raftstorm.harness.shell.partitions import ShellNetwork, direct_connections
 from raftstorm.harness.shell.reachability_probe import (
     DEFAULT_PROBE_PORTS,
     MIN_RANGE_SIZE,
     REACHED,
     ProbePorts,
     free_ports,
+    peer_host_and_port,
     probe,
 )
 from raftstorm.harness.shell.server import run_checked
@@ -57,6 +61,7 @@ from raftstorm.harness.world import World
 
 CONNECTIVITY_TIMEOUT_S: Final = 3.0
 """The timeout of a connectivity check."""
+_SOCKETS_SCRIPT: Final = Path(sockets.__file__).read_text("utf-8")
 _ARCHIVE: Final = "sent.tar"
 _QUEUE_NUMBERS: Final = range(8192, 65536)
 """The NFQUEUE numbers that a run may use. Other software usually picks low ones."""
@@ -121,17 +126,11 @@ class HostsCluster(Cluster):
         return f"SSH, {len(self._inventory.hosts)} hosts of {self._inventory.path}"
 
     def capabilities(self, world: World, system: System) -> Capabilities:
-        common = capabilities(world, self._nodes, system)
-        return Capabilities(
+        return replace(
+            capabilities(world, self._nodes, system),
             network=self._network(world, system) if "network" in self._needs else None,
             packets=ShellPackets(world, self._nodes, self._create_queueing()) if "packets" in self._needs else None,
-            processes=common.processes,
-            shutdowns=common.shutdowns,
-            upgrades=common.upgrades,
-            clocks=common.clocks,
-            membership=common.membership,
-            replacements=common.replacements,
-            shell=common.shell,
+            triggers=None,
         )
 
     def _network(self, world: World, system: System) -> ShellNetwork:
@@ -263,12 +262,6 @@ def _probe_ports(states: Sequence[_HostState], declared: Iterable[DeclaredPorts]
     return ports
 
 
-def _layout(state: _HostState, clock_rate: float) -> Layout:
-    folder = _folder(state)
-    ports = {"client_port": state.host.client_port, "peer_port": state.host.peer_port}
-    return under(folder, clock_rate=clock_rate, **ports)
-
-
 async def _remove(state: _HostState) -> str | None:
     """Releases a host. Returns an error message if that fails."""
     if state.claim is None:
@@ -282,7 +275,9 @@ async def _remove(state: _HostState) -> str | None:
 
 
 async def _node(state: _HostState, clock_rate: float, ports: DeclaredPorts) -> Node:
-    host, layout = state.host, ports.assign(_layout(state, clock_rate))
+    host = state.host
+    layout = under(_folder(state), clock_rate=clock_rate, client_port=host.client_port, peer_port=host.peer_port)
+    layout = ports.assign(layout)
     return Node(
         name=host.name,
         host=host.client_host,
@@ -396,3 +391,29 @@ class RunChains(Chains):
 
     def among(self, names: Iterable[str]) -> list[str]:
         return [name for name in names if name.startswith(self._prefix)]
+
+
+class FirewallBypassDetector:
+    """Detects TCP connections that bypass a partition, over a second network or through one of the `exempt_ports`."""
+
+    def __init__(self, nodes: Sequence[Node], exempt_ports: Collection[int]) -> None:
+        self._nodes = nodes
+        self._exempt_ports = exempt_ports
+
+    async def find(self, fault: str, links: Collection[Link]) -> list[str]:
+        involved = {name for link in links for name in link}
+        listings = await gather_all([_list_sockets(node) for node in self._nodes if node.name in involved])
+        filtered = {peer_host_and_port(node)[0] for node in self._nodes}
+        found = []
+        for connection in direct_connections([each for listing in listings for each in listing], links):
+            if connection.server.port in self._exempt_ports:
+                found.append(f"{connection}, a client port (list it in `peer_ports` too)")
+            elif not filtered & {connection.client.host, connection.server.host}:
+                found.append(f"{connection}, which is not its 'peer-address'")
+        return found
+
+
+async def _list_sockets(node: Node) -> list[sockets.Socket]:
+    run_directory = node.layout.state.rpartition("/")[0]
+    output = await run(node, python_command(node, _SOCKETS_SCRIPT, run_directory, node.name))
+    return msgspec.json.decode(output, type=list[sockets.Socket])

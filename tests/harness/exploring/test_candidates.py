@@ -12,8 +12,7 @@ from raftstorm.checkers.shrinking import minimize
 from raftstorm.harness.execution.batch.runner import WorkerDied
 from raftstorm.harness.exploring import checkpoint
 from raftstorm.harness.exploring.candidate import Candidate, Goal, common_prefix
-from raftstorm.harness.exploring.candidate_runner import run_candidate
-from raftstorm.harness.exploring.shrink import capture_failing_run, to_scenario
+from raftstorm.harness.exploring.shrink import capture_failing_run, run_candidate, to_scenario
 from raftstorm.harness.exploring.trial import Trial, run_trial
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.schedules import ScriptedFault
