@@ -2,7 +2,14 @@
 
 In a cluster's file, the replicated servers are under test, and everything else is a helper. In an application's file
 it is the other way round: clients call the user's own services, and the stores and workers behind them fail. Those
-services have arbitrary names, so what counts here is who needs whom, and who publishes a port.
+services have arbitrary names, so what counts here is who needs whom, and who publishes a port. A service is one of:
+
+    store    a well-known database or broker, or a proxy for one
+    job      it runs once and exits, such as a migration
+    tool     a well-known dashboard or monitor
+    program  anything else: the application's own services, and its web servers
+
+Jobs, tools and unrelated programs are *outsiders*, which get no faults.
 """
 
 from __future__ import annotations
@@ -12,12 +19,12 @@ from collections.abc import Collection, Mapping, Sequence
 from typing import Final, NamedTuple
 
 from raftstorm.harness.backends.compose.roles import (
-    JOB_NAME,
     UNREFERENCED,
     are_alike,
     awaited_jobs,
     find_jobs,
     group_services,
+    has_job_name,
     has_same_name,
     needs,
 )
@@ -26,6 +33,7 @@ from raftstorm.harness.backends.compose.software import (
     Tier,
     arguments,
     exposed_ports,
+    image_words,
     is_tool_image,
     program,
     recognise,
@@ -40,7 +48,7 @@ _PAGE_NAME: Final = re.compile(r"\b(front\w*|\w*ui|client)\b")
 
 
 class Rank(NamedTuple):
-    """How likely it is that clients call a service. Earlier fields count most."""
+    """A sort key for how likely it is that clients call a service. The greatest is the likeliest."""
 
     is_not_only_called: bool
     """False for a stub or mail server, which others call, and which calls nothing."""
@@ -51,6 +59,7 @@ class Rank(NamedTuple):
     is_gateway: bool
     """A gateway often finds the services behind it through a registry, and not through the file."""
     is_outermost: bool
+    """True if no other program with a port calls it."""
     services_behind: int
 
 
@@ -64,54 +73,55 @@ class Stack:
         self._jobs = self._find_jobs()
         self._tools = self._find_tools()
         self._programs = [name for name in services if name not in (*self.stores, *self._jobs, *self._tools)]
-        """The application's own services, and its web servers."""
 
     def _is_store(self, name: str) -> bool:
-        """Returns True for a database, a broker or a proxy for one, but not for a "kafka-consumer" that needs Kafka."""
         service, software = self._services[name], recognise(self._services[name])
         needed = [self._services[other] for other in self._needs[name]]
         if not software.name or is_tool_image(service):
             return False
         if software.tier == Tier.PROXY:
             return bool(software.port) and any(recognise(other).tier == Tier.STORE for other in needed)
-        servers = [repository(other) for other in needed if recognise(other) == software]
-        return software.port in service.ports or not servers or repository(service) in servers
+        # A "kafka-consumer" is only named after the server that it needs: it has neither its port nor its image.
+        server_images = [repository(other) for other in needed if recognise(other) == software]
+        return not server_images or software.port in service.ports or repository(service) in server_images
 
     def _find_jobs(self) -> dict[str, str]:
-        jobs = dict.fromkeys(awaited_jobs(self._services), "a job")
-        for name, service in self._services.items():
-            if name in jobs or service.ports or service.restart_policy.on_success:
-                continue
-            image = repository(service).rpartition("/")[2] if service.image else ""
-            text = " ".join(words(" ".join([name, image, *program(service)])))
-            runs_store_client = name in self.stores and program(service) and self._shares_image(name, self._needs[name])
-            is_called = any(name in needed for needed in self._needs.values())
-            sounds_like_job = JOB_NAME.search(" ".join(words(name))) or _JOB_PROGRAM.search(text)
-            if sounds_like_job or (runs_store_client and not is_called):
-                jobs[name] = "a job (guess)"
-        return jobs
+        """Returns the jobs, each with its description."""
+        guesses = {name: "a job (guess)" for name in self._services if self._looks_like_job(name)}
+        return guesses | dict.fromkeys(awaited_jobs(self._services), "a job")
+
+    def _looks_like_job(self, name: str) -> bool:
+        service = self._services[name]
+        if service.ports or service.restart_policy.on_success:
+            return False
+        name_and_command = " ".join([name, *image_words(service), *program(service)])
+        if has_job_name(name) or _JOB_PROGRAM.search(" ".join(words(name_and_command))):
+            return True
+        # A store's image may also run its command-line client against that store.
+        runs_store_client = name in self.stores and program(service) and self._shares_image(name, self._needs[name])
+        return bool(runs_store_client) and not any(name in needed for needed in self._needs.values())
 
     def _find_tools(self) -> dict[str, str]:
         """Returns the tools, each with its description.
 
         One from the application's own vendor, such as an "admin-ui", belongs to the application if it uses a store."""
         tools = {name for name, service in self._services.items() if is_tool_image(service)}
-        vendors = {vendor(each) for name, each in self._services.items() if name not in tools | self.stores} - {""}
+        own_vendors = {vendor(each) for name, each in self._services.items() if name not in tools | self.stores} - {""}
         descriptions = {}
         for name in tools:
             service = self._services[name]
-            if vendor(service) not in vendors or "flower" in arguments(service):
+            if vendor(service) not in own_vendors or "flower" in arguments(service):
                 descriptions[name] = "a tool"
             elif not self._needs[name] & self.stores:
                 descriptions[name] = "a tool (guess)"
         return descriptions
 
     def _shares_image(self, name: str, others: Collection[str]) -> bool:
-        return any(
-            repository(self._services[other]) == repository(self._services[name]) for other in others if other != name
-        )
+        images = {repository(self._services[other]) for other in others if other != name}
+        return repository(self._services[name]) in images
 
     def _is_own_code(self, name: str) -> bool:
+        """Returns True if the file builds a service, or another program has its vendor or its image."""
         service = self._services[name]
         vendors = {vendor(self._services[other]) for other in self._programs if other != name} - {""}
         return bool(service.build) or vendor(service) in vendors or self._shares_image(name, self._programs)
@@ -122,39 +132,42 @@ class Stack:
     def _is_proxy(self, name: str) -> bool:
         return recognise(self._services[name]).tier == Tier.PROXY
 
+    def _keeps_running(self, name: str) -> bool:
+        return self._has_port(name) or self._services[name].restart_policy.on_success
+
     def is_application(self) -> bool:
         """Returns False for a cluster, even if it has a viewer or a sample client."""
-        users = [name for name in self._programs if not self._is_proxy(name) and not self._services[name].network_of]
-        kinds = {recognise(self._services[name]) for name in self.stores - self._jobs.keys()}
-        databases = {kind.name for kind in kinds if kind.tier == Tier.STORE}
-        if not self._belong_to_stack(users):
+        programs = [name for name in self._programs if not self._is_proxy(name) and not self._services[name].network_of]
+        if not self._are_connected(programs):
             return False
+        stores = {recognise(self._services[name]) for name in self.stores - self._jobs.keys()}
+        databases = {store.name for store in stores if store.tier == Tier.STORE}
         roles = self.roles().values()
-        has_tiers = any(kind.tier in (Tier.INTERNAL, Tier.FRONT) for kind in kinds)
-        if has_tiers or any(map(self._is_replicated_store, roles)):
-            callers = [role for role in roles if role[0] in users and self._needs[role[0]] & self.stores]
-            return len(callers) > 1 and len(databases) > 1
-        return self._are_clients(users, has_store=bool(kinds), has_database=bool(databases))
+        has_cluster_tiers = any(store.tier in (Tier.INTERNAL, Tier.FRONT) for store in stores)
+        if has_cluster_tiers or any(map(self._is_replicated_store, roles)):
+            # The file has a cluster of stores. It takes several programs and databases to outweigh that.
+            store_users = [first for first, *_ in roles if first in programs and self._needs[first] & self.stores]
+            return len(store_users) > 1 and len(databases) > 1
+        # Otherwise the programs themselves may be a cluster, of unknown software.
+        groups = group_services(self._services).values()
+        replicas = [names for names in groups if len(names) > 1 and names[0] in programs]
+        if replicas:
+            return bool(databases) and not any(map(self._list_each_other, replicas))
+        is_built = any(self._services[name].build for name in programs)
+        return bool(stores) or (is_built and not any(self._shares_image(name, programs) for name in programs))
 
-    def _belong_to_stack(self, users: Sequence[str]) -> bool:
+    def _are_connected(self, programs: Sequence[str]) -> bool:
         """Returns False if the programs only stand beside stores that are published for use from outside."""
+        if any(self._needs[name] or self._callers(name) or self._services[name].build for name in programs):
+            return True
         published = {name for name, service in self._services.items() if service.published}
-        is_linked = any(self._needs[name] or self._callers(name) or self._services[name].build for name in users)
-        return is_linked or (published.isdisjoint(self.stores) and not published.isdisjoint(users))
-
-    def _are_clients(self, users: Sequence[str], *, has_store: bool, has_database: bool) -> bool:
-        """Returns False if the programs are a cluster of unknown software, as replicas without a database are."""
-        groups = [names for names in group_services(self._services).values() if len(names) > 1 and names[0] in users]
-        if groups:
-            return has_database and not any(map(self._list_each_other, groups))
-        is_built = any(self._services[name].build for name in users)
-        return has_store or (is_built and not any(self._shares_image(name, users) for name in users))
+        return published.isdisjoint(self.stores) and not published.isdisjoint(programs)
 
     def _is_replicated_store(self, names: Sequence[str]) -> bool:
         return len(names) > 1 and names[0] in self.stores and names[0] not in find_jobs(self._services)
 
     def _list_each_other(self, names: Sequence[str]) -> bool:
-        """Returns True if one of several numbered services needs another, as a cluster's members do."""
+        """Returns True if replicas refer to each other, as the members of a cluster do."""
         pairs = [(name, other) for name in names for other in self._needs[name] if other in names]
         return any(has_same_name(name, other) or name in self._needs[other] for name, other in pairs)
 
@@ -177,14 +190,15 @@ class Stack:
 
     def outsiders(self, unsupported: Collection[str]) -> dict[str, str]:
         """Returns the services that get no faults, each with the reason. The `unsupported` ones cannot run."""
-        reasons = self._jobs | self._tools
-        for name in self._programs:
-            is_unrelated = not (self._needs[name] or self._callers(name) or self._is_own_code(name))
-            keeps_running = self._has_port(name) or self._services[name].restart_policy.on_success
-            is_dispensable = is_unrelated or self._is_proxy(name) or not (self._has_port(name) or self._callers(name))
-            if (is_unrelated and not keeps_running) or (name in unsupported and is_dispensable):
-                reasons[name] = UNREFERENCED
-        return reasons
+        unneeded = [name for name in self._programs if self._is_unneeded(name, can_run=name not in unsupported)]
+        return self._jobs | self._tools | dict.fromkeys(unneeded, UNREFERENCED)
+
+    def _is_unneeded(self, name: str, *, can_run: bool) -> bool:
+        """Returns True for a program to leave alone. If it cannot run, the alternative is to refuse the whole file."""
+        is_unrelated = not (self._needs[name] or self._callers(name) or self._is_own_code(name))
+        if can_run:
+            return is_unrelated and not self._keeps_running(name)
+        return is_unrelated or self._is_proxy(name) or not (self._has_port(name) or self._callers(name))
 
     def _callers(self, name: str) -> list[str]:
         return [other for other in self._programs if name in self._needs[other]]
@@ -195,8 +209,8 @@ class Stack:
             return bool(program(self._services[name])) and not (self._has_port(name) or self._callers(name))
         if any(map(self._is_own_code, self._callers(name))):
             return not (self._is_own_code(name) or self._needs[name])
-        keeps_running = self._has_port(name) or self._services[name].restart_policy.on_success
-        return not (keeps_running and self._is_own_code(name) and self._needs[name] & self.stores)
+        is_surely_a_part = self._keeps_running(name) and self._is_own_code(name) and self._needs[name] & self.stores
+        return not is_surely_a_part
 
     def client_service(self, among: Collection[str]) -> tuple[str, bool] | None:
         """Returns the service that clients call, and whether it is the only plausible one."""
@@ -204,31 +218,37 @@ class Stack:
         if not ranks:
             return None
         best = max(ranks, key=ranks.__getitem__)
-        rivals = [name for name, rank in ranks.items() if rank.is_not_only_called and self._services[name].published]
-        return best, rivals == [best] and (self._is_own_code(best) or self._is_proxy(best))
+        plausible = [name for name, rank in ranks.items() if rank.is_not_only_called and self._services[name].published]
+        return best, plausible == [best] and (self._is_own_code(best) or self._is_proxy(best))
 
     def _rank(self, name: str) -> Rank:
-        behind = [name]  # it grows during the loop, to all that the service needs directly or indirectly
-        for each in behind:
-            behind += sorted(self._needs[each].difference(behind, self._tools))
-        # A worker often waits for the web service, which migrates the database.
-        fronts = [other for other in self._callers(name) if self._has_port(other) and not self._is_page(other)]
+        behind = self._services_behind(name)
+        # Callers without a port do not count: a worker often waits for the web service, which migrates the database.
+        is_outermost = not any(self._has_port(other) and not self._is_page(other) for other in self._callers(name))
         return Rank(
-            is_not_only_called=len(behind) > 1 or not fronts,
+            is_not_only_called=is_outermost or bool(behind),
             publishes_api=bool(self._services[name].published) and not self._is_page(name),
             has_port=self._has_port(name),
             may_listen=self._has_port(name) or not arguments(self._services[name]),
-            is_gateway="gateway" in words(name) and len(behind) > 1 and not fronts,
-            is_outermost=not fronts,
+            is_gateway="gateway" in words(name) and is_outermost and bool(behind),
+            is_outermost=is_outermost,
             services_behind=len(behind),
         )
 
+    def _services_behind(self, name: str) -> list[str]:
+        """Returns all that a service needs directly or indirectly, except for tools."""
+        reached = [name]
+        for each in reached:  # the list grows during the loop
+            reached += self._needs[each].difference(reached, self._tools)
+        return reached[1:]
+
     def _is_page(self, name: str) -> bool:
-        """Returns True for a service without a store, whose pages make the browser call another one's host port."""
+        """Returns True for a service that only serves web pages, which make the browser call another service's API."""
         if self._needs[name] & self.stores or self._is_proxy(name):
             return False
-        text = " ".join(value for _, value in settings(self._services[name]))
-        called = set(map(int, re.findall(r"(?:localhost|127\.0\.0\.1):(\d+)", text)))
         apis = [self._services[other] for other in self._programs if other != name and self._needs[other]]
-        is_named = bool(_PAGE_NAME.search(" ".join(words(name))))
-        return any(api.published and (is_named or called & api.published.keys()) for api in apis)
+        api_ports = {port for api in apis for port in api.published}
+        if _PAGE_NAME.search(" ".join(words(name))):
+            return bool(api_ports)
+        text = " ".join(value for _, value in settings(self._services[name]))
+        return any(int(port) in api_ports for port in re.findall(r"(?:localhost|127\.0\.0\.1):(\d+)", text))

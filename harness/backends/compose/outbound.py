@@ -1,7 +1,8 @@
 """Keeps services from reaching anything outside the run, and reports what they tried to reach.
 
-An internal Docker network would do the first, but it publishes no ports and drops packets without a trace. So the
-rules are in the network namespace of each service's holder, where they are in force before the service starts.
+An internal Docker network would do the first, but it publishes no ports and drops packets without a trace. So firewall
+rules reject such connections instead. They are set in each service's *holder*, the container that owns its network
+namespace, and are thus in force before the service starts.
 """
 
 from __future__ import annotations
@@ -20,8 +21,10 @@ from raftstorm.results.storage.masking import mask
 _TIMEOUT_S: Final = 60.0
 _MAX_LISTED: Final = 10
 _LOG: Final = f"{IMAGE.logs}/outbound"
-# The gateway is the engine's host. Responses may pass it, because published ports are reached through it. The engine's
-# resolver usually forwards from this namespace, so outside names do not resolve. That is why lookups are logged too.
+# The first part rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
+# Responses may pass the gateway, because published ports are reached through it.
+# The second part, which may fail without harm, writes each rejected destination to _LOG once. It logs DNS lookups too:
+# the engine's resolver usually forwards from this namespace, so an outside name never becomes an address.
 _BLOCK: Final = rf"""
 set -e
 gateway=$(ip route | awk '$1 == "default" {{print $3}}') subnet=$(ip route | awk '/scope link/ {{print $1; exit}}')
@@ -60,7 +63,7 @@ async def block(holder: ServiceContainer) -> None:
 async def blocked_destinations(holder: ServiceContainer, inside: Collection[str]) -> list[str]:
     """Returns the outside names that a service has looked up, and the addresses it has tried. Raises CannotRun."""
     lines = (await holder.execute(["head", "-n", "1000", _LOG], timeout_s=_TIMEOUT_S)).stdout.lower().split()
-    lookups = [line for line in lines if line.endswith(".")]
+    lookups = [line for line in lines if line.endswith(".")]  # "example.com.", whereas an address is "1.2.3.4.80:"
     names = []
     for lookup in lookups:
         # The resolver also tries each name with its search domains appended.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, NamedTuple
 
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Service
@@ -29,6 +29,15 @@ _REMOTE_PORT: Final = re.compile(
 )
 
 
+class _Rank(NamedTuple):
+    """A sort key for a node's ports. The lowest is the likeliest client port."""
+
+    is_not_listed: bool
+    is_not_default: bool
+    is_not_preferred: bool
+    is_dialed_by_peers: bool
+
+
 @dataclass(frozen=True)
 class Ports:
     """The evidence about one node's ports."""
@@ -40,7 +49,9 @@ class Ports:
     default: int | None
     """The usual client port of its software."""
     preferred: frozenset[int]
+    """Those in a setting whose name suggests clients."""
     internal: frozenset[int]
+    """Those for peers, metrics or administration."""
     dialed: frozenset[int]
     """Those at which the other nodes of its role reach it."""
     exposed: tuple[int, ...] = ()
@@ -60,50 +71,54 @@ class Ports:
         best = [self._rank(port) for port in self.candidates[:2]]
         return len(best) == 2 and best[0] == best[1]
 
-    def _rank(self, port: int) -> tuple[bool, ...]:
-        return port not in self.listed, port != self.default, port not in self.preferred, port in self.dialed
+    def _rank(self, port: int) -> _Rank:
+        return _Rank(port not in self.listed, port != self.default, port not in self.preferred, port in self.dialed)
+
+
+class _Mention(NamedTuple):
+    """A port in a variable or option."""
+
+    port: int
+    label: str
+    """The name of the setting, and the scheme of the address. That of a Kafka listener is its name."""
 
 
 def find_ports(project: Project, name: str) -> Ports:
     service, default = project.services[name], identify(project.services[name]).port
-    uses = [use for other in project.services.values() for use in _uses(other, service)]
-    internal = {port for label, port, own in uses if own and _INTERNAL_SETTING.search(label)}
-    preferred = {port for label, port, own in uses if own and _CLIENT_SETTING.search(label)} - internal
-    plain = {port for label, port, own in uses if own and not _INTERNAL_SETTING.search(label)}
+    own = list(_mentions(service, service))
+    anywhere = [each for other in project.services.values() for each in _mentions(other, service)]
+    named_internal = {each.port for each in own if _INTERNAL_SETTING.search(each.label)}
+    named_otherwise = {each.port for each in own if not _INTERNAL_SETTING.search(each.label)}
+    preferred = {each.port for each in own if _CLIENT_SETTING.search(each.label)} - named_internal
     # One port may serve both peers and clients, as in `--listen-addr=:26257 --join=db1:26257`.
-    internal = (internal - plain - ({default} if not plain else set())) | (NOT_FOR_CLIENTS - preferred)
+    also_for_clients = named_otherwise or named_internal & {default}
     peers = [other for other, role in project.roles.items() if other != name and role == project.roles.get(name)]
     return Ports(
         listed=tuple(dict.fromkeys(port for member in project.network_group(name) for port in member.ports)),
-        configured=tuple(dict.fromkeys(port for _, port, _ in sorted(uses, key=lambda use: not use[2]))),
+        configured=tuple(dict.fromkeys(each.port for each in (*own, *anywhere))),
         default=default,
         preferred=frozenset(preferred),
-        internal=frozenset(internal),
-        dialed=frozenset(port for other in peers for _, port, _ in _uses(project.services[other], service)),
+        internal=frozenset((named_internal - also_for_clients) | (NOT_FOR_CLIENTS - preferred)),
+        dialed=frozenset(each.port for peer in peers for each in _mentions(project.services[peer], service)),
         exposed=exposed_ports(service),
     )
 
 
-def _uses(source: Service, target: Service) -> Iterator[tuple[str, int, bool]]:
-    """Yields each port of `target` in the settings of `source`, with the setting's name and whether they are one."""
-    own = source is target
+def _mentions(source: Service, target: Service) -> Iterator[_Mention]:
+    """Yields the ports of `target` that the settings of `source` mention."""
+    is_own = source is target
+    hosts = target.host_names | _LOCAL_HOSTS if is_own else target.host_names
     for key, value in settings(source):
-        if own and value.isdecimal() and _OWN_PORT.search(key) and not _is_remote(key, source):
+        if is_own and value.isdecimal() and _OWN_PORT.search(key) and not _is_remote(key, source):
             found = [("", value)]
         else:
-            found = [
-                (scheme, port)
-                for scheme, host, port in _ADDRESS.findall(value)
-                if host in target.host_names or (own and host in _LOCAL_HOSTS)
-            ]
-        # The scheme of a Kafka listener is its name, as in CONTROLLER://:9093.
-        yield from ((f"{key} {scheme}", int(port), own) for scheme, port in found if 0 < int(port[:6]) < 65536)
+            found = [(scheme, port) for scheme, host, port in _ADDRESS.findall(value) if host in hosts]
+        yield from (_Mention(int(port), f"{key} {scheme}") for scheme, port in found if 0 < int(port[:6]) < 65536)
 
 
 def _is_remote(key: str, service: Service) -> bool:
     """Returns True for the port of another server, such as SMTP_PORT beside SMTP_HOST=mail."""
-    hosts = [
-        value for name, value in settings(service) if name in (key.replace("port", word) for word in ("host", "server"))
-    ]
+    host_keys = (key.replace("port", "host"), key.replace("port", "server"))
+    hosts = [value for name, value in settings(service) if name in host_keys]
     is_elsewhere = any(host not in (*_LOCAL_HOSTS, *service.host_names, "localhost", "127.0.0.1") for host in hosts)
     return is_elsewhere or bool(_REMOTE_PORT.search(key))

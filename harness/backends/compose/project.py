@@ -1,4 +1,9 @@
-"""Reads a compose file and decides which of its services are the cluster's nodes."""
+"""Reads a compose file into a `Project`, and decides which of its services are the cluster's nodes.
+
+`read_project` is the entry point. It lets Compose resolve the file, makes one service of each replica, and parses those
+(service_definition.py). The nodes are what `--services` selects, or else all services but the *outsiders*, such as jobs
+and tools (roles.py, application.py). A service that uses an unsupported key is left out, unless a node needs it.
+"""
 
 from __future__ import annotations
 
@@ -69,7 +74,7 @@ def plan_subnet(path: str, config: Config, services: Mapping[str, Service]) -> S
         pool = _find_pool(config, min(fixed.values()))
         network = IPv4Network(pool["subnet"], strict=False)
         gateway = _choose_gateway(pool, network, fixed.values())
-        free = _free_addresses(network, {gateway, *fixed.values()})
+        free = _free_addresses(network, {gateway, *fixed.values()})  # `next` raises StopIteration once it is empty
         addresses = {name: fixed.get(name) or next(free) for name, s in services.items() if not s.network_of}
     except (ValueError, IndexError) as error:
         raise BadInput(f"A static address or subnet in {path} is invalid: {error}.") from error
@@ -94,7 +99,7 @@ def _find_pool(config: Config, address: IPv4Address) -> Config:
 
 
 def _choose_gateway(pool: Config, network: IPv4Network, taken: Collection[IPv4Address]) -> IPv4Address:
-    """Raises StopIteration if the subnet is full."""
+    """Returns the gateway in the file, or else a free address. Raises StopIteration if the subnet is full."""
     if pool.get("gateway"):
         return IPv4Address(pool["gateway"])
     return next(_free_addresses(network, taken)) if network[1] in taken else network[1]
@@ -162,8 +167,7 @@ class Project:
         return volumes + [Volume("volume", "", target) for target in sorted(targets - taken)]
 
     def holds_node_data(self, volume: Volume) -> bool:
-        """Returns True if a volume can be placed on a node's faulty disk: it is a writable directory that at most
-        one node mounts."""
+        """Returns True for a writable directory that at most one node uses, and that can thus be on a faulty disk."""
         if volume.read_only or (volume.kind == "bind" and os.path.isfile(volume.source)):
             return False
         users = [name for name in self.nodes if self._mounts(name, volume.source)]
@@ -179,12 +183,12 @@ class Project:
     def _is_overlapped(self, name: str, volume: Volume) -> bool:
         """Returns True if a node of another role writes to a directory above or below a node's bind mount."""
         others = [self.services[other] for other in self.nodes if self.roles[other] != self.roles[name]]
-        volumes = [volume for other in others for volume in other.volumes]
+        volumes = [each for other in others for each in other.volumes]
         paths = [each.source for each in volumes if each.kind == "bind" and not each.read_only]
         return any(os.path.commonpath([path, volume.source]) in (path, volume.source) for path in paths)
 
     def is_stateless(self, name: str) -> bool:
-        """Returns True if a node keeps no data of its own. A store may have its volume in its image, or none."""
+        """Returns True if a node keeps no data of its own. A store does, even if the file gives it no volume."""
         return not self.is_store(name) and not any(map(self.holds_node_data, self.services[name].data_volumes))
 
     def is_store(self, name: str) -> bool:
@@ -206,7 +210,8 @@ class Project:
         def has_disk(name: str, from_image: Collection[str]) -> bool:
             return any(map(self.holds_node_data, self.volumes(name, data_directory, from_image)))
 
-        return [name for name in self.nodes if not has_disk(name, ()) and not has_disk(name, image_volumes(name) or ())]
+        without_disk_in_file = [name for name in self.nodes if not has_disk(name, ())]
+        return [name for name in without_disk_in_file if not has_disk(name, image_volumes(name) or ())]
 
     def unsupported_capabilities(
         self, data_directory: str | None, image_volumes: ImageVolumes = lambda name: ()
@@ -246,11 +251,14 @@ def read_project(
         if client not in config["services"]:  # as with `compose run`, naming a service overrides its profiles
             config, _ = resolve(path, {**variables, **ALL_PROFILES}, overrides)
         project = _with_client(project, config, client)
-    nodes = {name: project.services[name] for name in (*project.nodes, client) if name is not None}
-    nodes = {name: replace(node, environment={**node.environment, **variables}) for name, node in nodes.items()}
-    unread = default_override(path)
-    is_read = any(os.path.basename(name) == unread for name in overrides)
-    return replace(project, services={**project.services, **nodes}, unread_override=None if is_read else unread)
+    with_variables = {
+        name: replace(service, environment={**service.environment, **variables})
+        for name, service in project.services.items()
+        if name not in project.supporting
+    }
+    override = default_override(path)
+    unread = None if override in [os.path.basename(name) for name in overrides] else override
+    return replace(project, services={**project.services, **with_variables}, unread_override=unread)
 
 
 def _with_client(project: Project, config: Config, name: str) -> Project:
@@ -267,25 +275,23 @@ def _with_client(project: Project, config: Config, name: str) -> Project:
 
 
 def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_variables: Sequence[str] = ()) -> Project:
-    """Parses the output of `compose config`. Raises BadInput."""
+    """Parses the output of `compose config`. `nodes` is the value of `--services`. Raises BadInput."""
     selectors, excluded = parse_selection(nodes)
     file = _parse_file(path, config)
-    left_out = _left_out(file, excluded)
+    unwanted = _unwanted(file, excluded)
     selected = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
-    candidates = _without(file.services, left_out)
-    stack = Stack(candidates) if file.is_application else None
-    found = stack.outsiders(file.problems) if stack else find_outsiders(candidates, file.roles)
-    outsiders = settle_outsiders(candidates, found)
+    candidates = _without(file.services, unwanted)
+    outsiders = _outsiders(file, candidates)
     chosen = list(selected) if selectors else [name for name in candidates if name not in outsiders]
     if not chosen:
         raise BadInput(f"The compose file {path} has no services{' to run' if file.replicas else ''}.")
     for name in chosen:
-        _check_can_be_node(name, file.services[name], left_out)
+        _check_can_be_node(name, file.services[name], unwanted)
     for name in _needed(chosen, candidates):
         if name in file.problems:
             raise BadInput(f"Service {name} in {path}: {file.problems[name]}.{_advice(file, name, chosen, selected)}")
 
-    left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()} | left_out
+    left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()} | unwanted
     running = _without(file.services, left_out)
     _check_order(path, running)
     others = dict(left_out)
@@ -341,7 +347,14 @@ def _parse_file(path: str, config: Config) -> _ComposeFile:
     return _ComposeFile(services, problems, replicas, roles, is_application)
 
 
-def _left_out(file: _ComposeFile, excluded: Sequence[str]) -> dict[str, str]:
+def _outsiders(file: _ComposeFile, candidates: Mapping[str, Service]) -> dict[str, str]:
+    """Returns the services that are no nodes by default, each with the reason."""
+    if file.is_application:
+        return settle_outsiders(candidates, Stack(candidates).outsiders(file.problems))
+    return settle_outsiders(candidates, find_outsiders(candidates, file.roles))
+
+
+def _unwanted(file: _ComposeFile, excluded: Sequence[str]) -> dict[str, str]:
     """Returns the services that the user does not want to run, each with the reason."""
     reasons = {name: "left out, 0 replicas" for name, names in file.replicas.items() if not names}
     return reasons | {name: "left out by --services" for entry in excluded for name in file.members(entry)}
@@ -368,8 +381,9 @@ def _advice(file: _ComposeFile, name: str, nodes: Sequence[str], selected: Colle
 
 
 def _why_no_node(service: Service, is_running: bool, has_selection: bool, outsiders: Mapping[str, str]) -> str:
-    reason = "not in --services" if has_selection and not service.network_of else outsiders.get(service.name)
-    return reason if reason and is_running else f"left out with {service.network_of}"
+    if not is_running:  # it shares the network of a service that is left out
+        return f"left out with {service.network_of}"
+    return "not in --services" if has_selection and not service.network_of else outsiders[service.name]
 
 
 def _node_roles(file: _ComposeFile, nodes: Sequence[str], selected: Mapping[str, Selector]) -> dict[str, str]:
@@ -411,13 +425,13 @@ def expand_replicas(path: str, config: Config) -> tuple[dict[str, Config], dict[
     enabled = dict(sorted((config.get("services") or {}).items()))
     names = {name: _replica_names(path, name, service) for name, service in enabled.items()}
     project = config.get("name") or os.path.basename(os.path.dirname(os.path.abspath(path))).lower()
+    links = [link.partition(":") for service in enabled.values() for link in service.get("links", ())]
     containers: dict[str, Config] = {}
     for name, service in enabled.items():
         for number, replica in enumerate(names[name], 1):
             if replica != name and replica in enabled:
                 raise BadInput(f"A replica of {name} in {path} would have the name of the service {replica}.")
-            aliases = [name, *(separator.join((project, name, str(number))) for separator in "-_")]
-            links = [link.partition(":") for other in enabled.values() for link in other.get("links", ())]
+            aliases = [name, f"{project}-{name}-{number}", f"{project}_{name}_{number}"]
             aliases += [alias for target, _, alias in links if target == name and alias]
             containers[replica] = {**service, **_references(service, names), "x-aliases": aliases}
     return containers, names
@@ -431,9 +445,10 @@ def _replica_names(path: str, name: str, service: Config) -> list[str]:
 
 
 def _references(service: Config, names: dict[str, list[str]]) -> dict[str, Any]:
-    """Returns `depends_on`, including what other keys imply, and `network_mode`, in terms of containers."""
+    """Returns a service's `depends_on` and `network_mode`, with replicas in place of the services that they name."""
     owner = service.get("network_mode", "").partition("service:")[2]
     declared = service.get("depends_on", {})
+    # Sharing a network and `links` imply dependencies. Compose 1 may give `depends_on` as a list of names.
     implied = [owner, *(link.partition(":")[0] for link in service.get("links", ()))]
     settings: dict[str, Config] = {name: {} for name in [*implied, *declared] if name}
     if isinstance(declared, dict):

@@ -1,4 +1,8 @@
-"""Infers which services of a compose file are alike, and which of them are not part of the cluster."""
+"""Groups the services of a compose file into roles, and finds the *outsiders*, which get no faults.
+
+A role is a set of replicas, such as zk1, zk2 and zk3. An outsider is a job, a tool or a service that nothing refers to.
+The rules here are for the file of a cluster; application.py replaces some of them for an application.
+"""
 
 from __future__ import annotations
 
@@ -20,7 +24,7 @@ from raftstorm.harness.backends.compose.software import (
     words,
 )
 
-JOB_NAME: Final = re.compile(r"\b(init(db|iali[sz]\w+|iate)?|setup|migrate|migrations?|create|configure)\b")
+_JOB_NAME: Final = re.compile(r"\b(init(db|iali[sz]\w+|iate)?|setup|migrate|migrations?|create|configure)\b")
 UNREFERENCED: Final = "it has no port, and no service refers to it (guess)"
 _REPLICA_WORDS: Final = frozenset(
     "master primary leader main source seed slave secondary replica follower standby node bootstrap "  # noqa: SIM905
@@ -36,9 +40,14 @@ def stem(name: str) -> str:
 def needs(service: Service, services: Mapping[str, Service]) -> set[str]:
     """Returns the other services that a service depends on, or whose name or address is in its settings."""
     text = " ".join([*arguments(service), *service.environment.values()]).lower()
-    tokens = set(re.findall(r"[\w.-]+", text)) - set(program(service)) - {alias.lower() for alias in service.aliases}
+    own_names = {*program(service), *(alias.lower() for alias in service.aliases)}
+    tokens = set(re.findall(r"[\w.-]+", text)) - own_names
     mentioned = {name for name, other in services.items() if not tokens.isdisjoint(other.host_names)}
     return (mentioned | set(service.depends_on)) - {service.name}
+
+
+def has_job_name(name: str) -> bool:
+    return bool(_JOB_NAME.search(" ".join(words(name))))
 
 
 def has_same_name(one: str, other: str) -> bool:
@@ -49,46 +58,50 @@ def has_same_name(one: str, other: str) -> bool:
 def group_services(
     services: Mapping[str, Service], is_pair: Callable[[Service, Service], bool] | None = None
 ) -> dict[str, list[str]]:
-    """Returns the services by role. `is_pair` tells whether two belong together, by default as in a cluster."""
+    """Returns the services' names by role. `is_pair` says whether two are replicas; `are_alike` by default."""
     is_pair = is_pair or are_alike
-    groups: list[list[Service]] = []
     jobs = find_jobs(services)
+    groups: list[list[Service]] = []
     for service in services.values():
-        alike = [
-            group
-            for group in groups
-            if (group[0].name in jobs) == (service.name in jobs) and any(is_pair(service, other) for other in group)
-        ]
-        groups = [group for group in groups if group not in alike]
-        groups.append([*(other for group in alike for other in group), service])
+        comparable = [group for group in groups if (group[0].name in jobs) == (service.name in jobs)]
+        merged = []
+        for group in comparable:
+            if any(is_pair(service, other) for other in group):
+                merged += group
+                groups.remove(group)
+        groups.append([*merged, service])
     roles: dict[str, list[str]] = {}
     for group in groups:
-        names = [name for name in services if any(service.name == name for service in group)]
-        candidates = (*_role_names(group), *names, f"{names[0]}-{len(roles)}")
-        taken = {"", *roles, *(set(services) - set(names))}
-        roles[next(role for role in candidates if role not in taken)] = names
+        members = [name for name, service in services.items() if service in group]
+        candidates = (*_role_names(group), *members, f"{members[0]}-{len(roles)}")
+        taken = {"", *roles, *(services.keys() - members)}
+        role = next(each for each in candidates if each not in taken)
+        roles[role] = members
     return roles
 
 
 def _role_names(group: list[Service]) -> list[str]:
+    """Returns possible names for a role, best first: what its services' names share, their software, and "server"."""
     stems = {stem(service.name) for service in group}
-    shared = "-".join(word for word in words(group[0].name) if all(word in words(other) for other in stems))
-    names = [*stems] if len(stems) == 1 else [shared]
-    return [*(name for name in names if len(name) > 1 and name != "node"), identify(group[0]).name, "server"]
+    shared_words = [word for word in words(group[0].name) if all(word in words(each) for each in stems)]
+    shared = stem(group[0].name) if len(stems) == 1 else "-".join(shared_words)
+    fallbacks = [identify(group[0]).name, "server"]
+    return [shared, *fallbacks] if len(shared) > 1 and shared != "node" else fallbacks
 
 
 def are_alike(one: Service, other: Service) -> bool:
-    """Services with one stem are alike, and so are those that run the same program."""
-    # A variable that only says which node leads at first does not make a role.
-    configured = set(configured_roles(one)) ^ set(configured_roles(other))
-    if bool(one.network_of) != bool(other.network_of) or configured - _REPLICA_WORDS:
+    """Returns True if two services of a cluster are replicas, judging by their names, software and peers."""
+    # Words such as "primary" only say which node leads at first, so they do not make a role.
+    differing_roles = (set(configured_roles(one)) ^ set(configured_roles(other))) - _REPLICA_WORDS
+    if differing_roles or bool(one.network_of) != bool(other.network_of):
         return False
     software, other_software = identify(one), identify(other)
     if stem(one.name) == stem(other.name):  # one of them may start through a script or image of its own
         return software.tier == other_software.tier or not all(map(_runs_known_program, (one, other)))
     if software.tier != other_software.tier:
         return False
-    if _naming(one, other) & _naming(other, one) and program(one)[1:] == program(other)[1:]:  # they are peers
+    list_each_other = _peer_settings(one, other) & _peer_settings(other, one)
+    if list_each_other and program(one)[1:] == program(other)[1:]:
         return True
     same_image = repository(one) == repository(other)
     if has_same_name(one.name, other.name):
@@ -96,8 +109,8 @@ def are_alike(one: Service, other: Service) -> bool:
     return same_image and software == other_software and program(one) == program(other)
 
 
-def _naming(source: Service, target: Service) -> set[str]:
-    """Returns the settings of `source` that list `target` and a service other than these two."""
+def _peer_settings(source: Service, target: Service) -> set[str]:
+    """Returns the names of the settings of `source` that list the addresses of `target` and of a third service."""
     lists = {key: set(re.findall(r"([\w.-]+):\d", value)) - source.host_names for key, value in settings(source)}
     return {key for key, hosts in lists.items() if key and hosts & target.host_names and hosts - target.host_names}
 
@@ -112,17 +125,19 @@ def awaited_jobs(services: Mapping[str, Service]) -> set[str]:
 
 def find_jobs(services: Mapping[str, Service]) -> set[str]:
     """Returns the services that another waits to complete, and those without ports whose name says that they set up."""
-    named = {name for name, each in services.items() if not each.ports and JOB_NAME.search(" ".join(words(name)))}
-    return awaited_jobs(services) | named
+    return awaited_jobs(services) | {name for name, each in services.items() if not each.ports and has_job_name(name)}
 
 
 def may_be_job(name: str, services: Mapping[str, Service], nodes: Collection[str]) -> bool:
     """Returns False if the file shows that a supporting service keeps running."""
     service = services[name]
-    serves = service.ports and not any(repository(service) == repository(services[node]) for node in nodes)
-    stays = service.published or service.network_of or service.restart_policy.on_success
-    used = any(name in needs(other, services) for other in services.values())
-    return not (serves or stays or used or identify(service).tier in (Tier.TOOL, Tier.PROXY))
+    if service.published or service.network_of or service.restart_policy.on_success:
+        return False
+    # A job with a node's image may have the node's `expose` too, so its ports prove nothing.
+    if service.ports and not any(repository(service) == repository(services[node]) for node in nodes):
+        return False
+    is_needed = any(name in needs(other, services) for other in services.values())
+    return not is_needed and identify(service).tier not in (Tier.TOOL, Tier.PROXY)
 
 
 def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str]]) -> dict[str, str]:
@@ -130,20 +145,22 @@ def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str
     reasons = dict.fromkeys(find_jobs(services), "a job")
     reasons |= {name: "a tool" for name, service in services.items() if identify(service).tier == Tier.TOOL}
     needed = {name for service in services.values() for name in needs(service, services)}
-    for name, *others in roles.values():
-        if others or name not in services or services[name].ports or name in needed or exposed_ports(services[name]):
+    for name, service in services.items():
+        if [name] not in roles.values() or name in needed or service.ports or exposed_ports(service):
             continue
-        software = identify(services[name])
-        if not software.name or (program(services[name]) and software.tier in (Tier.STORE, Tier.BACKING)):
+        software = identify(service)
+        runs_store_client = program(service) and software.tier in (Tier.STORE, Tier.BACKING)
+        if runs_store_client or not software.name:
             reasons.setdefault(name, UNREFERENCED)
     return reasons
 
 
-def settle_outsiders(services: Mapping[str, Service], reasons: dict[str, str]) -> dict[str, str]:
-    """Adds the services that cannot be nodes, and drops the guesses if they would leave none."""
+def settle_outsiders(services: Mapping[str, Service], guessed: dict[str, str]) -> dict[str, str]:
+    """Returns the `guessed` outsiders and the services that cannot be nodes, dropping guesses that leave no node."""
     certain = {name: f"shares the network of {s.network_of}" for name, s in services.items() if s.network_of}
     certain |= {name: "it has no network" for name, service in services.items() if service.offline}
-    if set(services) <= {*reasons, *certain}:  # the guesses cannot all be right
-        jobs = find_jobs(services)
-        reasons = dict.fromkeys(jobs, "a job") if set(services) - jobs - set(certain) else {}
-    return reasons | certain
+    only_jobs = dict.fromkeys(find_jobs(services), "a job")
+    for outsiders in (guessed | certain, only_jobs | certain):
+        if any(name not in outsiders for name in services):
+            return outsiders
+    return certain

@@ -44,6 +44,12 @@ SUPPORTED_KEYS: Final = frozenset(
     }
 )
 _CODE_SUFFIXES: Final = (".py", ".js", ".mjs", ".ts", ".rb", ".php", ".go", ".rs", ".java", ".jar", ".cs", ".ex")
+_HEALTHCHECK_DURATIONS: Final = {
+    "interval": "Interval",
+    "timeout": "Timeout",
+    "start_period": "StartPeriod",
+    "start_interval": "StartInterval",
+}
 _UNIT_NS: Final = {"ns": 1, "us": 1e3, "µs": 1e3, "ms": 1e6, "s": 1e9, "m": 60e9, "h": 3600e9}
 
 
@@ -171,7 +177,7 @@ def parse_service(name: str, project: Config) -> Service:
 
 
 def outline_service(name: str, project: Config) -> Service:
-    """Parses as much of a service that cannot run as it takes to tell what the service is."""
+    """Parses a service that cannot run, from only those of its keys that are valid and say what the service is."""
     config = project["services"][name]
     outline: dict[str, Any] = {"image": config.get("image") or repr(config.get("build"))}
     for key in ("x-aliases", "container_name", "hostname", "entrypoint", "command", "environment", "ports", "expose"):
@@ -182,10 +188,10 @@ def outline_service(name: str, project: Config) -> Service:
     return replace(parse_service(alias, {"services": {alias: outline}}), name=name)
 
 
-def _check_keys(config: Config | None, known: Collection[str], prefix: str = "", advice: str = "") -> None:
+def _check_keys(config: Config | None, known: Collection[str], prefix: str = "") -> None:
     used = [key for key, value in (config or {}).items() if value and not key.startswith("x-")]
     if unknown := [f"'{prefix}{key}'" for key in used if key not in known]:
-        raise BadInput(f"{', '.join(unknown)} {'is' if len(unknown) == 1 else 'are'} not supported{advice}")
+        raise BadInput(f"{', '.join(unknown)} {'is' if len(unknown) == 1 else 'are'} not supported")
 
 
 def _check_supported(config: Config) -> None:
@@ -218,50 +224,49 @@ def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
     for entry in [*config.get("ports", ()), *config.get("expose", ())]:
         if isinstance(entry, dict):
             published, target, protocol = entry.get("published"), entry["target"], entry.get("protocol")
-        else:
+        else:  # [[ADDRESS:]HOST-PORT:]CONTAINER-PORT[/PROTOCOL]
             mapping, _, protocol = str(entry).partition("/")
             *_, published, target = f":{mapping}".split(":")
         if (protocol or "tcp") == "tcp":
             first, _, last = str(target).partition("-")
             if not all(end.isdecimal() and 0 < int(end) < 65536 for end in (first, last or first)):
                 raise BadInput(f"{target!r} in 'ports' or 'expose' is not a valid port")
+            host_port = int(str(published)) if str(published).isdecimal() else None
             for port in range(int(first), int(last or first) + 1):
-                yield int(str(published)) if str(published).isdecimal() else None, port
+                yield host_port, port
 
 
 def _volumes(config: Config) -> Iterator[Volume]:
     for entry in config.get("volumes", ()):
-        if isinstance(entry, str):
-            source, target, *mode = entry.split(":") if ":" in entry else ("", entry)
-            options = set(",".join(mode).split(","))
-            is_bind, read_only = source.startswith("/"), "ro" in options
+        if isinstance(entry, str):  # [SOURCE:]TARGET[:OPTIONS]
+            source, target, *modes = entry.split(":") if ":" in entry else ("", entry)
+            options = ",".join(modes).split(",")
+            kind: Literal["volume", "bind"] = "bind" if source.startswith("/") else "volume"
+            read_only, relabel, no_copy = "ro" in options, "z" in options or "Z" in options, "nocopy" in options
         elif entry["type"] in ("bind", "volume"):
             _check_keys(entry.get("volume"), ("nocopy",), "volumes.volume.")
-            source, target = entry.get("source", ""), entry["target"]
-            is_bind, read_only = entry["type"] == "bind", bool(entry.get("read_only"))
-            options = {
-                (entry.get("bind") or {}).get("selinux", ""),
-                *(k for k, on in (entry.get("volume") or {}).items() if on),
-            }
-        elif entry["type"] == "tmpfs":
+            kind, source, target = entry["type"], entry.get("source", ""), entry["target"]
+            read_only = bool(entry.get("read_only"))
+            relabel = (entry.get("bind") or {}).get("selinux") in ("z", "Z")
+            no_copy = bool((entry.get("volume") or {}).get("nocopy"))
+        elif entry["type"] == "tmpfs":  # it is a host option
             continue
         else:
             raise BadInput(f"'volumes' of type {entry['type']} are not supported")
-        relabel, no_copy = bool(options & {"z", "Z"}), "nocopy" in options
-        if is_bind:
+        if kind == "bind":
             _check_no_socket("volumes", source, is_copied=relabel or not read_only)
             source = os.path.realpath(source)
-        yield Volume("bind" if is_bind else "volume", source, os.path.normpath(target), read_only, relabel, no_copy)
+        yield Volume(kind, source, os.path.normpath(target), read_only, relabel, no_copy)
 
 
 def _check_no_socket(key: str, source: str, *, is_copied: bool = False) -> None:
-    """A socket or pipe can be written to even through a read-only mount. The copy of a directory is harmless.
+    """Raises BadInput if a mount is or contains a socket, pipe or device, which even a read-only mount can write to.
 
-    A run's own control socket is exempt, since the results are often in the project's directory."""
+    A directory that is copied is harmless. So is a run's control socket, which is often in the project's directory."""
     if os.path.exists(source) and not (os.path.isfile(source) or os.path.isdir(source)):
         raise BadInput(f"'{key}' mounts the socket or device {source}, which a run cannot isolate")
     directories = [] if is_copied else [source]
-    for directory in directories:
+    for directory in directories:  # the list grows during the loop
         with suppress(OSError), os.scandir(directory) as entries:
             for entry in entries:
                 if entry.is_dir(follow_symlinks=False):
@@ -335,12 +340,7 @@ def _dependencies(config: Config, project: Config) -> dict[str, str]:
 def _healthcheck(config: Config) -> dict[str, Any]:
     test = ["NONE"] if config.get("disable") else config.get("test")
     check = {"Test": ["CMD-SHELL", test] if isinstance(test, str) else test, "Retries": config.get("retries")}
-    for key, api_key in (
-        ("interval", "Interval"),
-        ("timeout", "Timeout"),
-        ("start_period", "StartPeriod"),
-        ("start_interval", "StartInterval"),
-    ):
+    for key, api_key in _HEALTHCHECK_DURATIONS.items():
         check[api_key] = _nanoseconds(config.get(key, ""))
     return {key: value for key, value in check.items() if value}
 
@@ -356,9 +356,8 @@ def _restart_policy(config: Config) -> RestartPolicy:
     if (policy := (config.get("deploy") or {}).get("restart_policy")) is not None:
         condition, limit = policy.get("condition", "any"), str(policy.get("max_attempts", ""))
     restarts = condition not in ("no", "none")
-    return RestartPolicy(
-        restarts, restarts and condition != "on-failure", int(limit) or None if limit.isdecimal() else None
-    )
+    max_attempts = int(limit) if limit.isdecimal() else 0
+    return RestartPolicy(restarts, restarts and condition != "on-failure", max_attempts or None)
 
 
 def _host_options(config: Config) -> dict[str, Any]:

@@ -11,6 +11,7 @@ from dataclasses import replace
 from enum import IntEnum
 from itertools import dropwhile, takewhile
 from pathlib import Path
+from posixpath import basename, dirname
 from typing import Final, NamedTuple
 
 from raftstorm.harness.backends.compose.service_definition import Service
@@ -37,6 +38,7 @@ class Software(NamedTuple):
     """The default client port."""
 
 
+# Each word is the name of a program, with its default client port if it has one.
 _PROGRAMS: Final = {
     Tier.FRONT: "mongos:27017 vtgate:15306 graphd:9669 filer:8888",
     Tier.INTERNAL: "pd tikv tiflash ticdc keeper:9181 sentinel:26379 configsvr shardsvr vttablet vtctld metad storaged "
@@ -88,7 +90,7 @@ def repository(service: Service) -> str:
 
 def vendor(service: Service) -> str:
     """Returns "grafana" for the image grafana/loki, and nothing for an official image."""
-    return repository(service).rpartition("/")[0].rpartition("/")[2] if service.image else ""
+    return basename(dirname(repository(service))) if service.image else ""
 
 
 def arguments(service: Service) -> list[str]:
@@ -97,19 +99,24 @@ def arguments(service: Service) -> list[str]:
 
 
 def program(service: Service) -> tuple[str, ...]:
-    """Returns the executable and its subcommands, such as ("etcd", "gateway", "start"). Empty means the default.
-
-    In a shell script, that is the last command that does more than wait."""
-    commands = [command.split() for command in re.split(r";|&&|\s&\s", " ".join(arguments(service)))]
-    argv = next((each for each in reversed(commands) if each and each[0] not in _WAITING), commands[0])
-    while argv and (argv[0].rpartition("/")[2] in _SHELLS or _SHELL_OPTION.fullmatch(argv[0])):
-        del argv[0]
+    """Returns the executable and its subcommands, such as ("etcd", "gateway", "start"). Empty means the default."""
+    argv = list(dropwhile(_starts_shell, _main_command(service)))
     if not argv or argv[0].startswith("-"):
         return ()
-    if _INTERPRETER.fullmatch(argv[0].rpartition("/")[2]):  # one image often has the scripts of several services
-        argv = [*dropwhile(lambda word: word.startswith("-"), argv[1:])] or argv
+    if _INTERPRETER.fullmatch(basename(argv[0])):  # the script counts, since one image often has those of several
+        argv = list(dropwhile(lambda word: word.startswith("-"), argv[1:])) or argv
     subcommands = takewhile(lambda word: re.fullmatch(r"[a-z][a-z-]*", word) and word not in service.aliases, argv[1:])
-    return (argv[0].rpartition("/")[2], *subcommands)
+    return (basename(argv[0]), *subcommands)
+
+
+def _main_command(service: Service) -> list[str]:
+    """Returns the words of a service's command. In a shell script, that is the last one that does more than wait."""
+    commands = [command.split() for command in re.split(r";|&&|\s&\s", " ".join(arguments(service)))]
+    return next((each for each in reversed(commands) if each and each[0] not in _WAITING), commands[0])
+
+
+def _starts_shell(word: str) -> bool:
+    return basename(word) in _SHELLS or bool(_SHELL_OPTION.fullmatch(word))
 
 
 def settings(service: Service) -> Iterator[tuple[str, str]]:
@@ -135,17 +142,17 @@ def _dockerfile(service: Service) -> str:
 
 def exposed_ports(service: Service) -> tuple[int, ...]:
     """Returns the TCP ports that the built stage of a service's Dockerfile exposes, or inherits from another stage."""
-    build, text = service.build or {}, _dockerfile(service)
-    stages: dict[str, list[int]] = {}
-    ports: list[int] = []
-    for line in re.sub(r"\\\s*\n", " ", text.lower()).splitlines():
-        instruction, *words = [word for word in line.split() if not word.startswith("--")] or [""]
-        if instruction == "from" and words:
-            ports = list(stages.get(words[0], ()))  # FROM BASE [AS NAME]
-            stages[words[-1]] = ports
+    ports_by_stage: dict[str, list[int]] = {}
+    ports: list[int] = []  # those of the current stage
+    for line in re.sub(r"\\\s*\n", " ", _dockerfile(service).lower()).splitlines():
+        instruction, *operands = [word for word in line.split() if not word.startswith("--")] or [""]
+        if instruction == "from" and operands:  # FROM BASE [AS NAME]
+            ports = list(ports_by_stage.get(operands[0], ()))
+            ports_by_stage[operands[-1]] = ports
         elif instruction == "expose":
-            ports += [int(match[1]) for word in words if (match := _EXPOSED.fullmatch(word))]
-    return tuple(stages.get(str(build.get("target")).lower(), ports))
+            ports += [int(match[1]) for match in map(_EXPOSED.fullmatch, operands) if match]
+    target = str((service.build or {}).get("target")).lower()
+    return tuple(ports_by_stage.get(target, ports))
 
 
 def configured_roles(service: Service) -> list[str]:
@@ -154,8 +161,8 @@ def configured_roles(service: Service) -> list[str]:
     return sorted({word for value in values for word in words(value)})
 
 
-def _image_words(service: Service) -> list[str]:
-    return words(repository(service).rpartition("/")[2] if service.image else "")
+def image_words(service: Service) -> list[str]:
+    return words(basename(repository(service))) if service.image else []
 
 
 def is_tool_image(service: Service) -> bool:
@@ -163,31 +170,31 @@ def is_tool_image(service: Service) -> bool:
     if service.build:  # it may only add a configuration to the tool's image
         bases = re.findall(r"^\s*from\s+(?:--\S+\s+)*(\S+)", _dockerfile(service), re.IGNORECASE | re.MULTILINE)
         service = replace(service, image=bases[-1] if bases else None)
-    is_known = vendor(service) in _TOOL_VENDORS or bool(_TOOL.search(" ".join(_image_words(service))))
+    is_known = vendor(service) in _TOOL_VENDORS or bool(_TOOL.search(" ".join(image_words(service))))
     return is_known or "flower" in arguments(service)
 
 
 def recognise(service: Service) -> Software:
     """Returns the well-known server that a service runs. One image often holds several, so the command counts too."""
     flags = [word.lstrip("-") for word in arguments(service) if word in ("--sentinel", "--configsvr", "--shardsvr")]
-    for source in (flags, words(" ".join(program(service)[:2])), _image_words(service), words(service.name)):
+    for source in (flags, words(" ".join(program(service)[:2])), image_words(service), words(service.name)):
         if found := [KNOWN[word] for word in source if word in KNOWN]:
-            # "redis-sentinel" is a sentinel, and "clickhouse-keeper" a keeper.
-            return min(found, key=lambda candidate: (candidate.tier == Tier.STORE, candidate.tier))
+            # A store's name counts last: "redis-sentinel" is a sentinel, and "clickhouse-keeper" a keeper.
+            others = [software for software in found if software.tier != Tier.STORE]
+            return min(others or found, key=lambda software: software.tier)
     return Software()
 
 
 def identify(service: Service) -> Software:
-    """Returns what a service of a cluster runs. There, its name often tells its tier."""
-    name, software = words(service.name), recognise(service)
-    if _TOOL.search(" ".join(_image_words(service))) or _TOOL.search(" ".join(name)):
+    """Like `recognise`, for a service of a cluster. There, a name such as "controller" or "gateway" gives its tier."""
+    name, software = " ".join(words(service.name)), recognise(service)
+    if _TOOL.search(" ".join(image_words(service))) or _TOOL.search(name):
         return Software("tool", Tier.TOOL)
-    if software.tier in (Tier.STORE, Tier.UNKNOWN):
-        match = _TIER_NAME.search(" ".join(name)) or _TIER_NAME.fullmatch(" ".join(configured_roles(service)))
-        if match:
-            return KNOWN.get(match[1], Software(match[1], Tier.INTERNAL))
-        if "mongos" in name:
-            return KNOWN["mongos"]
-        if not software.name and (match := _FRONT_NAME.search(" ".join(name))):
-            return Software(match[1], Tier.FRONT)
-    return software
+    if software.tier not in (Tier.STORE, Tier.UNKNOWN):
+        return software
+    if internal := _TIER_NAME.search(name) or _TIER_NAME.fullmatch(" ".join(configured_roles(service))):
+        return KNOWN.get(internal[1], Software(internal[1], Tier.INTERNAL))
+    if "mongos" in name.split():
+        return KNOWN["mongos"]
+    front = _FRONT_NAME.search(name)
+    return Software(front[1], Tier.FRONT) if front and not software.name else software

@@ -1,9 +1,16 @@
-"""Decides which nodes of a compose project serve clients, and on which ports."""
+"""Decides which nodes of a compose project serve clients, and on which ports.
+
+`--services` counts most, then the ports that the system under test has `declared`, and then what the file suggests:
+well-known software (software.py), its ports (ports.py), and who needs whom. Whatever remains uncertain is recorded in a
+node's `guessed`, so that the run can check it.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import IntEnum
+from typing import NamedTuple
 
 from raftstorm.harness.backends.compose.ports import Ports, find_ports
 from raftstorm.harness.backends.compose.project import Project
@@ -15,12 +22,31 @@ from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
 def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
     """Describes the nodes. A node that serves clients has no client port if only its image could name one."""
-    ports = {name: find_ports(project, name) for name in project.nodes}
-    ports = {name: replace(found, internal=found.internal | set(declared.peer)) for name, found in ports.items()}
+    in_file = {name: find_ports(project, name) for name in project.nodes}
+    ports = {name: replace(found, internal=found.internal | set(declared.peer)) for name, found in in_file.items()}
     members = {role: [name for name in ports if project.roles[name] == role] for role in project.roles.values()}
     layout = _Layout(project, members, ports)
     serving, is_certain = _serving_nodes(layout, declared.client)
     return Topology([_describe_node(layout, name, declared, serving, is_certain) for name in project.roles])
+
+
+class _Evidence(IntEnum):
+    """How clearly the file says that a node listens on a port."""
+
+    NONE = 0
+    IMPLIED = 1
+    LISTED = 2
+
+
+class _Rank(NamedTuple):
+    """A sort key for roles. The greatest is the likeliest to serve clients."""
+
+    is_not_internal: bool
+    has_port: bool
+    tier: Tier
+    lists_client_port: bool
+    is_published: bool
+    is_not_needed_by_others: bool
 
 
 @dataclass(frozen=True)
@@ -32,7 +58,17 @@ class _Layout:
     ports: Mapping[str, Ports]
 
     def tier(self, role: str) -> Tier:
-        return _tier(self.project, self.members[role])
+        """Returns the tier of a role's software, corrected by how many nodes run it."""
+        members, nodes = self.members[role], [self.project.services[name] for name in self.project.nodes]
+        tier = min(identify(self.project.services[name]).tier for name in members)
+        image = repository(self.project.services[members[0]])
+        is_replicated = len(members) > 1 or len([node for node in nodes if repository(node) == image]) > 1
+        if tier == Tier.UNKNOWN and is_replicated:
+            return Tier.STORE
+        with_same_software = [node for node in nodes if identify(node) == self.software(role)]
+        if tier == Tier.STORE and not is_replicated and len(with_same_software) > 2:
+            return Tier.UNKNOWN  # its image is only named after the cluster's software
+        return Tier.INTERNAL if tier == Tier.BACKING and len(members) == 1 else tier
 
     def software(self, role: str) -> Software:
         return identify(self.project.services[self.members[role][0]])
@@ -40,19 +76,21 @@ class _Layout:
     def best_port(self, role: str) -> int | None:
         return next((port for name in self.members[role] for port in self.ports[name].candidates), None)
 
-    def evidence(self, role: str, port: int) -> int:
+    def evidence(self, role: str, port: int) -> _Evidence:
         """Returns the strongest evidence that a member of the role listens on a port."""
         return max(_evidence(self.ports[name], port) for name in self.members[role])
 
-    def rank(self, role: str, has_declared_port: bool) -> tuple[int, ...]:
-        """Returns a key by which the role that most probably serves clients is the greatest."""
-        members, services, tier = self.members[role], self.project.services, self.tier(role)
-        others = (services[name] for name in self.project.nodes if name not in members)
-        is_needed = any(not needs(other, services).isdisjoint(members) for other in others)
-        lists_port = any(set(self.ports[name].listed) - self.ports[name].internal for name in members)
-        is_published = any(services[name].published for name in members)
-        has_port = has_declared_port or bool(self.best_port(role))
-        return tier > Tier.INTERNAL, has_port, tier, lists_port, is_published, not is_needed
+    def rank(self, role: str, has_declared_port: bool) -> _Rank:
+        members, services = self.members[role], self.project.services
+        others = [services[name] for name in self.project.nodes if name not in members]
+        return _Rank(
+            is_not_internal=self.tier(role) > Tier.INTERNAL,
+            has_port=has_declared_port or bool(self.best_port(role)),
+            tier=self.tier(role),
+            lists_client_port=any(set(self.ports[name].listed) - self.ports[name].internal for name in members),
+            is_published=any(services[name].published for name in members),
+            is_not_needed_by_others=all(needs(other, services).isdisjoint(members) for other in others),
+        )
 
 
 def _describe_node(
@@ -108,30 +146,35 @@ def _is_one_kind(project: Project, names: Sequence[str]) -> bool:
 
 
 def doubtful_nodes(project: Project, topology: Topology) -> set[str]:
-    """Returns the inferred nodes that may turn out to be jobs or outsiders. The clients' largest group is not."""
+    """Returns the inferred nodes that may turn out to be jobs or outsiders: all but the main set of replicas."""
+    if project.selected or len(topology) == 1:
+        return set()
     stems = [stem(name) for name in topology.client_nodes]
-    main = max(stems, key=stems.count)
-    exempt = [name for name in project.nodes if stem(name) == main]
-    return (
-        set() if project.selected else set(project.nodes) - set(exempt if len(exempt) > 1 or len(topology) == 1 else ())
-    )
+    main = [name for name in project.nodes if stem(name) == max(stems, key=stems.count)]
+    return set(project.nodes).difference(main) if len(main) > 1 else set(project.nodes)
 
 
 def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology) -> list[str]:
     """Returns `--services` entries, one for each node, that select this topology and leave no guess.
 
     They say no more than necessary, since a port would override a later change of `client_ports`."""
-    selected = {name: project.selected.get(name, Selector(name)) for name in project.nodes}
-    selected |= {node.name: selected[node.name]._replace(role=node.role) for node in topology if "role" in node.guessed}
-    with_clients = {node.name: selected[node.name]._replace(clients=node.clients) for node in topology}
-    ports = {node.name: node.client_ports[0] for node in topology if node.clients and node.client_ports}
-    with_ports = {name: entry._replace(port=ports.get(name)) for name, entry in with_clients.items()}
-    wanted = [(node.clients, node.client_ports[:1], False) for node in topology]
-    for entries in (selected, with_clients, with_ports):
-        repeated = infer_topology(replace(project, selected=entries), declared)
-        if [(node.clients, node.client_ports[:1], node.connection_guessed) for node in repeated] == wanted:
+    with_roles, with_clients, with_ports = {}, {}, {}
+    for node in topology:
+        entry = project.selected.get(node.name, Selector(node.name))
+        port = node.client_ports[0] if node.clients and node.client_ports else None
+        with_roles[node.name] = entry._replace(role=node.role) if "role" in node.guessed else entry
+        with_clients[node.name] = with_roles[node.name]._replace(clients=node.clients)
+        with_ports[node.name] = with_clients[node.name]._replace(port=port)
+    for entries in (with_roles, with_clients, with_ports):
+        inferred = infer_topology(replace(project, selected=entries), declared)
+        if _connections(inferred) == _connections(topology) and not any(node.connection_guessed for node in inferred):
             break
     return [*map(str, entries.values()), *(f"-{name}" for name in project.excluded)]
+
+
+def _connections(topology: Topology) -> list[tuple[bool, Sequence[int]]]:
+    """Returns for each node whether clients connect to it, and its first client port if it has one."""
+    return [(node.clients, node.client_ports[:1]) for node in topology]
 
 
 def _serving_nodes(layout: _Layout, declared: Sequence[int]) -> tuple[list[str], bool]:
@@ -147,15 +190,18 @@ def _serving_roles(layout: _Layout, declared: Sequence[int]) -> tuple[list[str],
     roles, has_selection = list(layout.members), bool(layout.project.selected)
     if len(roles) == 1:
         return roles, True
-    port = next((port for port in declared if any(layout.evidence(role, port) for role in roles)), None)
-    if port is not None:
-        roles = [role for role in roles if layout.evidence(role, port)]
-        listing = [role for role in roles if layout.evidence(role, port) == 2 and layout.tier(role) > Tier.INTERNAL]
-        if len(roles) == 1:
-            return roles, bool(listing)
+    for port in declared:
+        listening = [role for role in roles if layout.evidence(role, port)]
+        if not listening:
+            continue
+        external = [role for role in listening if layout.tier(role) > Tier.INTERNAL]
+        listing = [role for role in external if layout.evidence(role, port) == _Evidence.LISTED]
+        if len(listening) == 1:
+            return listening, bool(listing)
         if has_selection and listing:
             return listing, False
-    elif declared and has_selection:  # the file is silent, so only well-known software can be ruled out
+        return _best_ranked_roles(layout, listening, declared)
+    if declared and has_selection:  # the file has none of these ports, so only well-known software can be ruled out
         unknown = [role for role in roles if not layout.software(role).name]
         if unknown:
             return unknown, False
@@ -164,39 +210,26 @@ def _serving_roles(layout: _Layout, declared: Sequence[int]) -> tuple[list[str],
 
 def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence[int]) -> tuple[list[str], bool]:
     """Returns the best role and its equals. Only a well-known server that outranks every other role is certain."""
-    application, nodes = layout.project.application, [name for role in roles for name in layout.members[role]]
-    if application is not None and (choice := application.client_service(nodes)):
-        return [layout.project.roles[choice[0]]], choice[1] and not declared
+    project, nodes = layout.project, [name for role in roles for name in layout.members[role]]
+    choice = project.application.client_service(nodes) if project.application else None
+    if choice is not None:
+        service, is_only_plausible = choice
+        return [project.roles[service]], is_only_plausible and not declared
     ranks = {role: layout.rank(role, bool(declared)) for role in roles}
     best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
-    port = layout.best_port(best)
+    port, usual_port = layout.best_port(best), layout.software(best).port
     serving = [role for role in roles if ranks[role] == ranks[best] and layout.best_port(role) == port]
-    usual_port = layout.software(best).port
     is_well_known = usual_port in declared if declared else usual_port == port
     outranks_others = all(layout.tier(role) < layout.tier(best) for role in roles if role != best)
-    others = [layout.project.services[name] for name in nodes if layout.project.roles[name] not in serving]
+    others = [project.services[name] for name in nodes if project.roles[name] not in serving]
     may_be_application = any(each.build and each.published and not identify(each).name for each in others)
     return serving, is_well_known and bool(port) and outranks_others and not may_be_application
 
 
-def _tier(project: Project, names: Sequence[str]) -> Tier:
-    """Ranks a role. An unknown image is a cluster if several nodes run it, and otherwise an application of one."""
-    tier = min(identify(project.services[name]).tier for name in names)
-    image = repository(project.services[names[0]])
-    sharing = {name for name in project.nodes if repository(project.services[name]) == image}
-    if tier == Tier.UNKNOWN and len(sharing.union(names)) > 1:
-        return Tier.STORE
-    same_name = [
-        name for name in project.nodes if identify(project.services[name]) == identify(project.services[names[0]])
-    ]
-    if tier == Tier.STORE and len(sharing.union(names)) == 1 and len(same_name) > 2:
-        return Tier.UNKNOWN  # its image is only named after the cluster's software
-    return Tier.INTERNAL if tier == Tier.BACKING and len(names) == 1 else tier
-
-
-def _evidence(ports: Ports, port: int) -> int:
-    """Returns 2 if the file lists a port for a node, 1 if it implies it, and otherwise 0."""
-    return 2 if port in ports.listed else int(port in ports.configured or port == ports.default)
+def _evidence(ports: Ports, port: int) -> _Evidence:
+    if port in ports.listed:
+        return _Evidence.LISTED
+    return _Evidence.IMPLIED if port in ports.configured or port == ports.default else _Evidence.NONE
 
 
 def _client_port(own: Ports, siblings: Sequence[Ports], declared: Sequence[int]) -> tuple[int | None, bool]:
@@ -207,11 +240,15 @@ def _client_port(own: Ports, siblings: Sequence[Ports], declared: Sequence[int])
         return port, port is not None and port in (*source.listed, source.default) and not source.ambiguous
     if listed := [port for port in declared if port in own.listed]:
         return listed[0], True
-    # If the first node has the declared 7001 and this one has 7002 in its place, the ports differ by node.
-    if declared[0] not in own.configured:
-        for other in siblings:
-            if declared[0] in (*other.listed, *other.configured):
-                comparable = [port for port in own.candidates if port in own.listed or declared[0] in other.configured]
-                if instead := [port for port in comparable if not _evidence(other, port)]:
-                    return instead[0], instead[0] in declared
-    return declared[0], True
+    counterpart = None if declared[0] in own.configured else _counterpart(declared[0], own, siblings)
+    return (declared[0], True) if counterpart is None else (counterpart, counterpart in declared)
+
+
+def _counterpart(port: int, own: Ports, siblings: Sequence[Ports]) -> int | None:
+    """Returns what a node has in place of a sibling's port, such as 7002 for 7001, if the ports differ by node."""
+    for sibling in siblings:
+        for candidate in own.candidates:
+            is_comparable = port in sibling.configured or (port in sibling.listed and candidate in own.listed)
+            if is_comparable and not _evidence(sibling, candidate):
+                return candidate
+    return None

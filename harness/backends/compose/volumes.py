@@ -2,14 +2,16 @@
 
 The invariant is that no container can write to anything that existed before the run:
 
-    named or anonymous volume    a fresh volume, initialised from the image as usual
-    read-only bind mount         mounted read-only, unless another service writes to the same path
-    the same with `z` or `Z`     a copy, because relabelling the original could lock the user's own containers out
-    writable bind of a directory a fresh volume with a copy of the directory (empty for the system's data directory)
-    writable bind of a file      a copy inside the container
-    a bind inside a writable one that part of the outer one's copy, unless it is a data directory
+    named or anonymous volume     a fresh volume, initialised from the image as usual
+    read-only bind mount          mounted read-only, unless another service writes to the same path
+    the same with `z` or `Z`      a copy, because relabelling the original could lock the user's own containers out
+    writable bind of a directory  a fresh volume with a copy of the directory (empty for the system's data directory)
+    writable bind of a file       a copy inside the container
+    a bind inside a writable one  that part of the outer one's copy, unless it is a data directory
 
-For power and disk faults, the holder copies a node's volumes to its FUSE disk, and containers mount them from there.
+To *seed* a volume is to give it its first content, through a container that is created but never started. For power and
+disk faults, a node's volumes are then copied to its FUSE disk, and its containers mount them from there. That is done
+by the node's *holder*, the container of raftstorm's own that keeps its network namespace and its disk.
 """
 
 from __future__ import annotations
@@ -68,14 +70,16 @@ class Volumes:
         self._declared = {
             name: project.volumes(name, data_directory, image_volumes(images[name])) for name in project.services
         }
+        # The following dictionaries are indexed by `_key`.
         self._run_volumes: dict[str, _RunVolume] = {}
         self._disk_paths: dict[str, str] = {}
+        """Where each volume is that has been moved to a FUSE disk."""
         self._engine_paths: dict[str, str] = {}
         """Where the engine keeps each copied directory."""
         self._outer: dict[str, Volume] = {}
-        """By key, the writable bind mount whose copy holds another one."""
+        """For each bind mount inside a writable one, that outer one."""
         self._roots: list[Volume] = []
-        """The other writable bind mounts of directories, outermost first."""
+        """The writable bind mounts of directories that get a copy of their own, outermost first."""
         self._find_nesting(faulty_disks)
         for name, volumes in self._declared.items():
             for volume in filter(self._needs_volume, volumes):
@@ -83,6 +87,7 @@ class Volumes:
                 self._run_volumes.setdefault(_key(name, volume), fresh)
 
     def _find_nesting(self, faulty_disks: bool) -> None:
+        """Fills `_outer` and `_roots`. A data directory gets its own copy even if it is inside another mount."""
         binds = [(name, each) for name, volumes in self._declared.items() for each in volumes if each.kind == "bind"]
         separate = {each.source for _, each in binds if each.target == self._data_directory}
         if faulty_disks:
@@ -97,8 +102,7 @@ class Volumes:
                 self._roots.append(volume)
 
     def move_to_disk(self, node: str, disk_path: str) -> list[Mount]:
-        """Assigns a node's data volumes to its FUSE disk, and returns the mounts that the `COPY_TO_DISK` script
-        needs."""
+        """Assigns a node's data volumes to its FUSE disk. Returns the mounts that `COPY_TO_DISK` needs."""
         mounts: dict[str, Mount] = {}
         for volume in filter(self._project.holds_node_data, self._declared[node]):
             key = _key(node, volume)
@@ -109,42 +113,47 @@ class Volumes:
         return list(mounts.values())
 
     def mounts(self, name: str, *, on_disk: bool) -> list[Mount]:
-        """Returns a service's mounts. With `on_disk`, volumes that were moved are mounted from their FUSE disk.
-
-        Without it, the mounts are for seeding, so all of the run's own volumes are writable."""
-        mounts = []
-        for volume in [*self._declared[name], *self._written_below(name)]:
-            key, target, read_only = _key(name, volume), volume.target, volume.read_only and on_disk
-            if outer := self._outer.get(key):
-                if on_disk:
-                    copy = self._disk_paths.get(_key(name, outer)) or self._engine_paths[_key(name, outer)]
-                    mounts.append(Mount(target, _rebase(volume, outer, copy), "bind", read_only=read_only))
-            elif on_disk and key in self._disk_paths:
-                mounts.append(Mount(target, self._disk_paths[key], "bind", read_only=read_only))
-            elif key in self._run_volumes:
-                # A copied directory hides the image's content, like the bind mount that it replaces.
-                source, no_copy = self._run_volumes[key].name, volume.no_copy or self._copies_directory(volume)
-                mounts.append(Mount(target, source, read_only=read_only, no_copy=no_copy, labels=self._labels))
-            elif not self._copies_file(name, volume):
-                mounts.append(Mount(target, volume.source, "bind", read_only=True))
+        """Returns a service's mounts: with `on_disk` for running it, and otherwise for seeding its volumes."""
+        volumes = [*self._declared[name], *self._written_below(name)]
+        mounts = [self._mount(name, volume, is_seeding=not on_disk) for volume in volumes]
         if not on_disk:
             for volume in self._to_fill(name):
                 source = self._run_volumes[_key(name, volume)].name
                 mounts.append(Mount(f"{_SEED}/{source}", source, no_copy=True, labels=self._labels))
-        return mounts
+        return [mount for mount in mounts if mount is not None]
+
+    def _mount(self, name: str, volume: Volume, *, is_seeding: bool) -> Mount | None:
+        """Returns what replaces one of a service's volumes, or None if that needs no mount."""
+        key, target = _key(name, volume), volume.target
+        read_only = volume.read_only and not is_seeding
+        if outer := self._outer.get(key):
+            if is_seeding:  # it is seeded as a part of the outer one
+                return None
+            outer_copy = self._disk_paths.get(_key(name, outer)) or self._engine_paths[_key(name, outer)]
+            return Mount(target, _rebase(volume, outer, outer_copy), "bind", read_only=read_only)
+        if key in self._disk_paths and not is_seeding:
+            return Mount(target, self._disk_paths[key], "bind", read_only=read_only)
+        if key in self._run_volumes:
+            # A copied directory hides the image's content, like the bind mount that it replaces.
+            no_copy = volume.no_copy or self._copies_directory(volume)
+            return Mount(target, self._run_volumes[key].name, read_only=read_only, no_copy=no_copy, labels=self._labels)
+        return None if self._copies_file(name, volume) else Mount(target, volume.source, "bind", read_only=True)
 
     def _written_below(self, name: str) -> list[Volume]:
-        """Returns mounts that show, in a service's read-only directories, the copies that others write to."""
-        taken, below = [volume.target for volume in self._declared[name]], []
-        read_only_binds = [each for each in self._declared[name] if each.kind == "bind" and each.read_only]
-        for outer in read_only_binds:
+        """Returns extra volumes for where other services write inside one of this service's read-only bind mounts.
+
+        They write to a copy, which this service would not see otherwise."""
+        extra: list[Volume] = []
+        for outer in self._declared[name]:
+            if outer.kind != "bind" or not outer.read_only:
+                continue
             for inner in self._roots:
                 target = _rebase(inner, outer, outer.target)
-                is_covered = any(Path(target).is_relative_to(each) for each in taken if len(each) > len(outer.target))
-                if inner.source.startswith(f"{outer.source}/") and os.path.isdir(inner.source) and not is_covered:
-                    taken.append(target)
-                    below.append(replace(inner, target=target, read_only=True))
-        return below
+                deeper = [each for each in (*self._declared[name], *extra) if len(each.target) > len(outer.target)]
+                is_hidden = any(Path(target).is_relative_to(each.target) for each in deeper)
+                if inner.source.startswith(f"{outer.source}/") and os.path.isdir(inner.source) and not is_hidden:
+                    extra.append(replace(inner, target=target, read_only=True))
+        return extra
 
     def data_mounts(self, name: str) -> list[Mount]:
         """Returns the mounts that contain a node's data directory. Raises BadInput if they are not the node's own."""
@@ -159,8 +168,8 @@ class Volumes:
     def copy_directories(self, client: docker.DockerClient, name: str, container: str) -> None:
         """Fills the volumes that replace a service's bind-mounted directories. Raises BadInput or DockerException."""
         for volume in self._to_fill(name):
-            # At its own target, a part of the copy would land in any volume that is mounted below.
             key = _key(name, volume)
+            # The volume is filled here and not at its target, where other volumes may be mounted over parts of it.
             place = f"{_SEED}/{self._run_volumes[key].name}"
             inner = [each for volumes in self._declared.values() for each in volumes if self._is_inside(each, volume)]
             missing = [_rebase(each, volume, place) for each in inner if not os.path.exists(each.source)]
@@ -173,6 +182,7 @@ class Volumes:
         return bool(self._to_fill(name))
 
     def _to_fill(self, name: str) -> list[Volume]:
+        """Returns the bind mounts whose replacements are filled through this service's container, each once."""
         binds = {each.source: each for each in self._declared[name] if each.kind == "bind" and self._needs_volume(each)}
         return [each for each in binds.values() if self._run_volumes[_key(name, each)].filled_by == name]
 
@@ -206,8 +216,9 @@ class Volumes:
     def _copies_file(self, name: str, volume: Volume) -> bool:
         if volume.kind != "bind":
             return volume.kind == "inline"
-        read_only = not volume.copied or self._project.services[name].host_options.get("read_only")
-        return os.path.isfile(volume.source) and not read_only and _key(name, volume) not in self._outer
+        has_writable_root = not self._project.services[name].host_options.get("read_only")
+        is_nested = _key(name, volume) in self._outer
+        return os.path.isfile(volume.source) and volume.copied and has_writable_root and not is_nested
 
     def _needs_volume(self, volume: Volume) -> bool:
         if volume.kind != "bind":
@@ -217,8 +228,7 @@ class Volumes:
 
 
 def _key(service: str, volume: Volume) -> str:
-    """Returns a key for the storage behind a mount, so that services that share a volume in the compose file also
-    share it in the run."""
+    """Identifies the storage behind a mount, which services may share. Only an anonymous volume needs `service`."""
     return f"{volume.kind}:{volume.source}" if volume.source else f"{service}@{volume.target}"
 
 
