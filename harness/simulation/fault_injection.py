@@ -40,8 +40,8 @@ RECOVERY_TIMEOUT_S: Final = 10.0
 def capabilities(cluster: SimulatedCluster, busy: Callable[[], Collection[str]] | None = None) -> Capabilities:
     """Returns the fault injection capabilities of a simulated cluster.
 
-    Triggers make the network remember messages, so they are included only if `busy` is given (see
-    `SimulatedTriggers`)."""
+    `busy` returns the nodes that other faults are affecting. Only triggers need it, and they are left out without it,
+    because they make the network remember messages."""
     system, processes = SimulatedSystem(cluster), SimulatedProcesses(cluster)
     membership = system.membership(cluster.world, cluster.nodes)
     replacements = system.replacements(cluster.world, cluster.nodes, processes, membership)
@@ -96,9 +96,8 @@ class SimulatedNetwork:
     def _describe(self, links: Iterable[Link]) -> dict[str, Any]:
         network = self.cluster.network
         return {
-            link.label: "open" if network.is_open(*link) else f"silent, {dropped} dropped so far"
+            link.label: "open" if network.is_open(*link) else f"silent, {network.dropped.get(link, 0)} dropped so far"
             for link in links
-            for dropped in (network.dropped.get(link, 0),)
         }
 
 
@@ -221,6 +220,7 @@ class SimulatedPackets:
 
 class SimulatedPower(_MachineFaults):
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: Torn = False) -> Evidence:
+        """Cuts the power: in the middle of the next sync if `torn`, after some more effects, or else at once."""
         machines = [machine for machine in self._machines(names) if machine.runs]
         before = {machine.name: machine.disk.lost_bytes for machine in machines}
         for machine in machines:
@@ -292,11 +292,10 @@ class SimulatedDisks(_MachineFaults):
         for machine in self._machines(names):
             machine.speed = machine.normal_speed
             machine.disk.failing.clear()
-            damage = self._damages.pop(machine.name, None)
-            if damage is not None:
+            if damage := self._damages.pop(machine.name, None):
                 machine.damaged = False
-            if damage is not None and not machine.runs:
-                machine.disk.repair(damage)
+                if not machine.runs:
+                    machine.disk.repair(damage)
         return await self._start(names)
 
     async def verify_healed(self) -> Evidence:

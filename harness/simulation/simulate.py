@@ -2,8 +2,8 @@
 
     choose the swarm -> start -> wait for a leader -> clients and faults -> heal -> final reads -> final checks
 
-The coordinator is the same as in real runs. Each invariant violation becomes a violation, and a safety violation ends
-the run at once, unless it is an expected one that has done no harm yet.
+The coordinator is the same as in real runs. Each violated invariant is recorded as a finding. A safety violation also
+ends the run at once, unless it is an expected one that has done no harm yet.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from hashlib import blake2b
+from random import Random
 from typing import Any, Final
 
 import msgspec
@@ -46,10 +47,9 @@ from raftstorm.harness.simulation.fault_injection import capabilities
 from raftstorm.harness.simulation.final_checks import FINAL_INVARIANTS, FinalChecks
 from raftstorm.harness.simulation.implementation_selection import open_implementation, restrict_faults, supported_kinds
 from raftstorm.harness.simulation.in_flight import ClusterObserver
-from raftstorm.harness.simulation.interface import (
-    Implementation,
-)
+from raftstorm.harness.simulation.interface import Implementation, NodeSettings
 from raftstorm.harness.simulation.liveness import LivenessMonitor
+from raftstorm.harness.simulation.machine import Oscillator
 from raftstorm.harness.simulation.random_node_settings import apply_settings
 from raftstorm.harness.simulation.released_history import as_released
 from raftstorm.harness.simulation.safety import Violation, ViolationReport
@@ -60,7 +60,9 @@ from raftstorm.results.analysis.cause.direct_violations import SIMULATION
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure
 
+WALL_BASE_NS: Final = 1_700_000_000 * NS
 PROBING: Final = "probing"
+"""The phase in which the final checks send requests and inject faults of their own."""
 QUIET_PERIOD_S: Final = 3.0
 """The length of the final quiet period, during which terms must not change."""
 
@@ -132,6 +134,15 @@ class Simulation:
     ) -> None:
         self._tick = tick
         self._steered = steered
+        self.coordinator: Coordinator | None = None
+        """Set from the main phase on."""
+        self.tracks_windows = False
+        """Set this before `run` to get `Simulated.windows` even without triggers."""
+        self._windows: WindowTracker | None = None
+        self._healed = False
+        self._final_reads: Counter[EventType] = Counter()
+        self._delaying: list[SimulatorViolation] = []
+        """The findings after which the final checks would prove nothing."""
         self._implementation = implementation or open_implementation(plan)
         try:
             self._prepare(restrict_faults(plan, self._implementation.features), observer, world)
@@ -140,13 +151,34 @@ class Simulation:
             raise
 
     def _prepare(self, plan: Plan, observer: ClusterObserver | None, world: VirtualWorld | None) -> None:
-        experiment = plan.experiment
-        assert experiment.seed is not None
-        self._world = VirtualWorld(experiment.seed, forks=experiment.forks) if world is None else world
+        assert plan.experiment.seed is not None
+        self._world = VirtualWorld(plan.experiment.seed, forks=plan.experiment.forks) if world is None else world
         rng = self._world.random("swarm-nodes")
+        self._plan, configs, oscillators = self._choose_run(plan, rng)
+        self.cluster = SimulatedCluster(
+            self._world, configs, oscillators=oscillators, observer=observer, implementation=self._implementation
+        )
+        self.cluster.safety.notice = lambda found: self._find("promise", found.rule, found.text, **found.details)
+        self.cluster.safety.tolerate = self._tolerate
+        if observer is not None:
+            observer.attach(self.cluster)
+        speed = swarm.disk_speed(rng)
+        for machine in self.cluster.machines.values():
+            machine.speed = machine.normal_speed = speed
+        self.outcome = Simulated(
+            self._plan.experiment,
+            self._plan.script,
+            drawn=_displayed_settings(configs[plan.node_names[0]], speed),
+            implementation=self._implementation.name,
+            invariants=self._invariants(),
+        )
+        self.recorder = MemoryRecorder(self._world.now)
+        self.recorder.subscribe(self._observe)
+
+    def _choose_run(self, plan: Plan, rng: Random) -> tuple[Plan, dict[str, NodeSettings], dict[str, Oscillator]]:
+        """Returns the plan with its random choices made, and each node's settings and clock."""
+        experiment, names, features = plan.experiment, plan.node_names, self._implementation.features
         plan = replace(plan, kinds=swarm.simulated(plan.kinds))
-        names = plan.node_names
-        features = self._implementation.features
         if experiment.swarm and experiment.simulator_version == 1:
             plan, configs, oscillators = legacy_swarm.choose_run(self._world, rng, plan, features)
         else:
@@ -154,38 +186,15 @@ class Simulation:
             oscillators = swarm.oscillators(rng, names, experiment.drift)
             if experiment.swarm:
                 plan = swarm.choose_plan(self._world, plan, configs[names[0]], features)
-        self._plan, experiment = swarm.focus_triggers(plan), plan.experiment
-        configs = {name: apply_settings(config, experiment.node_settings) for name, config in configs.items()}
-        self.cluster = SimulatedCluster(
-            self._world, configs, oscillators=oscillators, observer=observer, implementation=self._implementation
-        )
-        self.cluster.safety.notice = lambda found: self._find("promise", found.rule, found.text, **found.details)
-        self.cluster.safety.tolerate = self._tolerate
-        self._delaying: list[SimulatorViolation] = []
-        """The findings after which the final checks would prove nothing."""
-        if observer is not None:
-            observer.attach(self.cluster)
-        speed = swarm.disk_speed(rng)
-        for machine in self.cluster.machines.values():
-            machine.speed = machine.normal_speed = speed
-        self.outcome = Simulated(experiment, plan.script, drawn=_displayed_settings(configs[names[0]], speed))
+        configs = {name: apply_settings(config, plan.experiment.node_settings) for name, config in configs.items()}
+        return swarm.focus_triggers(plan), configs, oscillators
+
+    def _invariants(self) -> dict[str, Any]:
         skipped = self.cluster.safety.not_applicable
-        if not wants_final_restart(plan):
+        if not wants_final_restart(self._plan):
             skipped = dict.fromkeys(FINAL_INVARIANTS, "requires the final checks (--final-restart)") | skipped
-        self.outcome.implementation = self._implementation.name
-        self.outcome.invariants = {
-            "checked": {rule: invariant.text for rule, invariant in INVARIANTS.items() if rule not in skipped},
-            "not_applicable": skipped,
-        }
-        self.coordinator: Coordinator | None = None
-        """Set from the main phase on."""
-        self.recorder = MemoryRecorder(self._world.now)
-        self.tracks_windows = False
-        """Set this before `run` to get `Simulated.windows` even without triggers."""
-        self._windows: WindowTracker | None = None
-        self._healed = False
-        self._final_reads: Counter[EventType] = Counter()
-        self.recorder.subscribe(self._observe)
+        checked = {rule: invariant.text for rule, invariant in INVARIANTS.items() if rule not in skipped}
+        return {"checked": checked, "not_applicable": skipped}
 
     def run(self) -> Simulated:
         try:
@@ -232,11 +241,10 @@ class Simulation:
         environment = Environment(
             world, system, cluster.nodes, capabilities(cluster, self._busy_nodes if has_triggers else None)
         )
-        manual_kinds = (
-            swarm.simulated(supported_kinds(kinds_for(environment.capabilities), cluster.implementation.features))
-            if self._steered
-            else None
-        )
+        manual_kinds = None
+        if self._steered:
+            available = kinds_for(environment.capabilities)
+            manual_kinds = swarm.simulated(supported_kinds(available, cluster.implementation.features))
         self.coordinator = coordinator = Coordinator(
             self._plan, environment, monitor, self.recorder, self._phase, manual_kinds
         )
@@ -299,6 +307,7 @@ class Simulation:
         return {machine.name: machine.node.raft.term for machine in self.cluster.running if machine.node is not None}
 
     def _observe(self, event: Event) -> None:
+        """Counts the outcomes of the final reads."""
         if self._healed and event.process != NEMESIS:
             # A working cluster may report an expired session or lease. The probe checks that leases can be held.
             answered = event.error in ("session-expired", "lease-expired")
@@ -320,6 +329,7 @@ class Simulation:
         self.recorder.record(process=NEMESIS, type=EventType.OK, f=NOTE, value={"text": text})
 
     def _find(self, kind: str, rule: str, text: str, **details: Any) -> None:
+        """Records that the invariant `rule` was violated."""
         if self.outcome.phases and self.outcome.phases[-1]["name"] == PROBING:
             text = f"during the final checks, {text}"  # its faults and requests are not in the history
         finding = SimulatorViolation(kind, text, self._world.now(), rule, details)
@@ -328,7 +338,7 @@ class Simulation:
             self._delaying.append(finding)
 
     def _tolerate(self, hazard: ViolationReport) -> bool:
-        """Returns True if the run may continue. A hazard tends to recur, so only the first one is recorded."""
+        """Returns True if the run may go on after a violation that did no harm yet. Each rule is recorded once."""
         if not self._is_expected("safety", hazard.rule, hazard.text):
             return False
         if all(finding.rule != hazard.rule for finding in self.outcome.findings):
@@ -358,9 +368,6 @@ class Simulation:
         outcome.steps = self.cluster.safety.steps
         outcome.digest = _digest(outcome)
         return outcome
-
-
-WALL_BASE_NS: Final = 1_700_000_000 * NS
 
 
 def _displayed_settings(config: Any, speed: Any) -> dict[str, Any]:

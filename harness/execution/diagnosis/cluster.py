@@ -1,4 +1,7 @@
-"""Starts a cluster and checks its nodes, operations and faults, one after another."""
+"""Starts a cluster for `raftstorm doctor`, and checks its nodes, operations and faults, one after another.
+
+It also measures one failover, and derives from that a pace of faults at which a run has failovers.
+"""
 
 from __future__ import annotations
 
@@ -41,9 +44,8 @@ from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 
 FAULT_S: Final = 0.5
-
-ITEM: Final = "failover"
-TIMEOUT_S: Final = 60.0
+FAILOVER: Final = "failover"
+FAILOVER_TIMEOUT_S: Final = 60.0
 FAILOVERS_PER_INTERVAL: Final = 4
 """Most faults last 0.2 to 0.5 intervals, so with this ratio five in six outlast a failover."""
 INTERVALS_PER_RUN: Final = 12
@@ -71,6 +73,7 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
 
 
 async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check], None]) -> bool:
+    """Reports each check, and returns True if none has failed."""
     world, system, passed = RealWorld(0), plan.system, True
     monitor = Monitor(
         world, system, cluster.nodes, lambda _: None, wall_base_ns=world.wall_base_ns, topology=plan.topology
@@ -81,10 +84,12 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
     try:
         watcher = ExitWatcher(world, system, cluster.nodes, monitor)
         diagnosis.unhealthy = await complete_startup(world, system, cluster, monitor, watcher) or ""
-        async with client_paths(world, plan, cluster.nodes, diagnosis.capabilities) as (_, diagnosis.capabilities):
-            async for check in diagnosis.run(healthy=not diagnosis.unhealthy):
+        async with client_paths(world, plan, cluster.nodes, diagnosis.capabilities) as (_, capabilities):
+            diagnosis.capabilities = capabilities
+            async for check in diagnosis.run():
                 report(check)
-                passed &= check.ok is not False
+                if check.ok is False:
+                    passed = False
         for problem in system.take_program_problems() if isinstance(system, RunsClientProgram) else ():
             report(Check("protocol", False, problem, "see `raftstorm docs client-programs`"))
             passed = False
@@ -94,7 +99,7 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
     return passed
 
 
-def _trials(kinds: Iterable[FaultKind]) -> Iterator[tuple[FaultKind, str, str]]:
+def _variants_to_try(kinds: Iterable[FaultKind]) -> Iterator[tuple[FaultKind, str, str]]:
     """Yields a variant for each kind and role: the first that hits a single node or link, if there is one."""
     for kind in filterfalse(is_triggered, kinds):  # a trigger's actions are among the kinds
         for role, variants in groupby(kind.variants, key=lambda name: name.partition(IN_ROLE)[2]):
@@ -110,60 +115,64 @@ class _Diagnosis:
     capabilities: Capabilities
     monitor: Monitor
     unhealthy: str = ""
-    """Why the latest wait for a healthy cluster failed."""
+    """Why the latest wait for a healthy cluster failed, or an empty string if it did not."""
 
-    async def run(self, healthy: bool) -> AsyncIterator[Check]:
+    async def run(self) -> AsyncIterator[Check]:
         for node in self.nodes.values():
             yield await self._check_node(node)
-        if (target := self._serving_node()) is None:
+        if (serving := self._serving_node()) is None:
             hint = 'status() must return "leader" for one node; without status(), a read must succeed'
             yield Check("cluster", False, "no node leads or serves requests", hint)
             return
-        if not healthy:
-            yield Check(
-                "cluster", False, f"is unhealthy: {self.unhealthy}", "see the servers' logs, and check status()"
-            )
+        if self.unhealthy:
+            hint = "see the servers' logs, and check status()"
+            yield Check("cluster", False, f"is unhealthy: {self.unhealthy}", hint)
         async for check in check_leadership(self.system, self.monitor.leadership):
             yield check
-        clients = self.plan.topology.client_nodes
-        async for check in check_operations(
-            self.world, self.system, self.nodes[target if target in clients else clients[0]]
-        ):
+        client_nodes = self.plan.topology.client_nodes
+        target = self.nodes[serving if serving in client_nodes else client_nodes[0]]
+        async for check in check_operations(self.world, self.system, target):
             yield check
-        if healthy and self.plan.kinds and self.monitor.leader() is not None:
+        if not self.unhealthy and self.plan.kinds and self.monitor.leader() is not None:
             capabilities = self.capabilities.without(self.plan.limitations)
             yield await check_failover(self.world, self._view(), capabilities, self.monitor)
-            if not (healthy := await self._wait_recovered()):
+            if not await self._wait_recovered():
                 yield Check("recovery", False, f"after the failover, {self.unhealthy}", "see the servers' logs")
-        for kind, role, variant in _trials(self.plan.kinds.values()):
-            item = f"{kind.name} fault" + (f" on {role}" if role else "")
-            if not healthy:
-                yield Check(item, None, f"not tried, because {self.unhealthy}")
-                continue
-            ok, found = await self._try_fault(kind, variant)
-            healthy = await self._wait_recovered()
-            found += "" if healthy else f"; the cluster did not recover: {self.unhealthy}"
-            hint = "see the servers' logs, or leave this fault out"
-            yield Check(item, ok and healthy, found, hint)
+        for kind, role, variant in _variants_to_try(self.plan.kinds.values()):
+            yield await self._check_fault(kind, role, variant)
+        for check in self._unavailable_faults():
+            yield check
+
+    async def _check_fault(self, kind: FaultKind, role: str, variant: str) -> Check:
+        item = f"{kind.name} fault on {role}" if role else f"{kind.name} fault"
+        if self.unhealthy:
+            return Check(item, None, f"not tried, because {self.unhealthy}")
+        ok, found = await self._try_fault(kind, variant)
+        recovered = await self._wait_recovered()
+        if not recovered:
+            found += f"; the cluster did not recover: {self.unhealthy}"
+        return Check(item, ok and recovered, found, "see the servers' logs, or leave this fault out")
+
+    def _unavailable_faults(self) -> Iterator[Check]:
         limitations = find_limitations(self.plan.experiment, self.plan.backend)  # the images are here by now
         for name in plugins.names("fault"):
-            if (needs := plugins.load("fault", name).needs) in limitations:
+            needs = plugins.load("fault", name).needs
+            if needs in limitations:
                 yield Check(f"{name} fault", None, f"unsupported: {limitations[needs].reason}")
             elif needs in self.plan.limitations:
                 yield Check(f"{name} fault", None, "not tried, because the image was not here yet: run doctor again")
 
-    async def wait_healthy(self) -> bool:
-        self.unhealthy = await wait_whole(self.world, self.monitor, startup_timeout_s(self.system)) or ""
-        return not self.unhealthy
-
     async def _wait_recovered(self) -> bool:
-        """Waits with the watchdog on, because a fault may have made a server exit by design."""
+        """Waits for a healthy cluster. It watches for exits, because a fault may make a server exit by design."""
 
         async def ignore(crash: object) -> None:
             """The cluster then stays unhealthy, which the caller reports."""
 
         watcher = ExitWatcher(self.world, self.system, list(self.nodes.values()), self.monitor)
-        return await watcher.guard(self.wait_healthy(), ignore)
+        waiting = wait_whole(self.world, self.monitor, startup_timeout_s(self.system))
+        problem = await watcher.guard(waiting, ignore)
+        self.unhealthy = problem or ""
+        return not problem
 
     def _view(self) -> ClusterView:
         topology, versions = self.plan.topology, self.capabilities.versions
@@ -205,12 +214,9 @@ class _Diagnosis:
         return True, f"took effect on {', '.join(injection.targets)} and was healed"
 
 
-# Shows who leads for `raftstorm doctor`, measures one failover, and derives a pace of faults that causes failovers.
-
-
 async def check_leadership(system: System, leadership: Leadership) -> AsyncIterator[Check]:
-    """Describes any arrangement other than one leader. The polls count as healthy up to this point."""
-    leadership.expect_faults()
+    """Describes any arrangement other than one leader, as the status polls so far have shown it."""
+    leadership.expect_faults()  # later polls no longer show what is normal
     if leadership.leaderless:
         yield Check("status", None, "reports no leader; faults choose their targets at random")
     if leadership.several_leaders:
@@ -241,26 +247,28 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     old = view.leader
     followers = [name for name in view.members_only().replicas if name not in (old, *view.leaders)]
     if old is None or not followers or not (capabilities.network or capabilities.processes):
-        return Check(ITEM, None, "not measured: it takes a leader, a follower, and partition or kill faults")
+        return Check(FAILOVER, None, "not measured: it takes a leader, a follower, and partition or kill faults")
     if monitor.leadership.several_leaders:
-        return Check(ITEM, None, "not measured: without groups, its successor could be any of the other leaders")
+        return Check(FAILOVER, None, "not measured: without groups, its successor could be any of the other leaders")
     fault: Injection = PARTITION.from_schedule({"groups": [[old]]}, view) if capabilities.network else Kill((old,))
     action, began_ns = "isolated" if capabilities.network else "killed", world.now()
     try:
-        if not (begun := await fault.begin(ITEM, capabilities)).effective:
-            return Check(ITEM, None, f"not measured: {old} could not be {action}: {begun.reason}")
-        while (new := _successor(monitor, view, followers)) is None and world.now() - began_ns < TIMEOUT_S * 1e9:
+        if not (begun := await fault.begin(FAILOVER, capabilities)).effective:
+            return Check(FAILOVER, None, f"not measured: {old} could not be {action}: {begun.reason}")
+        deadline_ns = began_ns + FAILOVER_TIMEOUT_S * 1e9
+        while not _has_successor(monitor, view, followers):
+            if world.now() >= deadline_ns:
+                found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {old} was {action}"
+                return Check(FAILOVER, None, found)
             monitor.poll_faster(1.0)
             await world.sleep(FAST_INTERVAL_S)
         seconds = (world.now() - began_ns) / 1e9
     finally:
-        await fault.end(ITEM, capabilities)
-    if new is None:
-        return Check(ITEM, None, f"no other node led within {TIMEOUT_S:g} s after {old} was {action}")
+        await fault.end(FAILOVER, capabilities)
     interval_s, limit_s = recommend_pace(seconds)
     advice = f"use --nemesis-interval {interval_s} --time-limit {limit_s}"
     where = f" in group {view.group}" if view.group else ""
-    return Check(ITEM, True, f"{seconds:.1f} s{where} after {old} was {action}; {advice}")
+    return Check(FAILOVER, True, f"{seconds:.1f} s{where} after {old} was {action}; {advice}")
 
 
 def recommend_pace(failover_s: float) -> tuple[int, int]:
@@ -269,6 +277,6 @@ def recommend_pace(failover_s: float) -> tuple[int, int]:
     return interval_s, INTERVALS_PER_RUN * interval_s
 
 
-def _successor(monitor: Monitor, view: ClusterView, followers: list[str]) -> str | None:
+def _has_successor(monitor: Monitor, view: ClusterView, followers: list[str]) -> bool:
     statuses = monitor.leadership.group_statuses().get(view.group, {}) if view.group else monitor.view()
-    return next((name for name in followers if (status := statuses.get(name)) and status.role == "leader"), None)
+    return any(status and status.role == "leader" for status in map(statuses.get, followers))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping
 from contextlib import closing
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
@@ -26,6 +26,7 @@ MAX_SHOWN: Final = 80
 WEAK_READ_DELAY_S: Final = 0.2
 """Weak reads may lag behind a write, so they wait this long."""
 ANY, REFUSED, TOKEN = "any value", "a rejection", "an integer token"
+"""Placeholders for an expected result. As an argument, TOKEN stands for the result of the previous step."""
 MUST_SUCCEED: Final = "this call must succeed on a healthy cluster"
 READS: Final = ("read", "set_read", "set_contains", "counter_read", "published", "read_together", "owners")
 
@@ -93,11 +94,10 @@ APPEND_SCRIPT: Final = [
 
 
 def _scripts(system: System) -> Mapping[type, list[Step]]:
-    """A system whose transactions only append need not implement the step that overwrites."""
+    """Returns the script for each protocol, adapted to what the system declares."""
     workloads = traits(system).workloads
-    only_appends = "append" in workloads and "rw-register" not in workloads
     scripts = {**SCRIPTS, Registers: [*_optional_register_steps(system), *SCRIPTS[Registers]]}
-    if only_appends:
+    if "append" in workloads and "rw-register" not in workloads:  # its transactions need not be able to overwrite
         scripts[session.Transactions] = APPEND_SCRIPT
     return scripts
 
@@ -134,7 +134,8 @@ async def _try_samples(world: World, system: System, node: Node, workload: Any) 
 
     with closing(system.connect(world, node, timeout_s=TIMEOUT_S, session=workload.name)) as client:
         for invocation in workload.samples():
-            item = f"{invocation.f}({invocation.key!r}{'' if invocation.value is None else f', {invocation.value!r}'})"
+            arguments = [invocation.key] if invocation.value is None else [invocation.key, invocation.value]
+            item = f"{invocation.f}({', '.join(map(repr, arguments))})"
             record(invocation, EventType.INVOKE, invocation.value)
             try:
                 value = (await workload.call(client, invocation, 0)).value
@@ -147,6 +148,11 @@ async def _try_samples(world: World, system: System, node: Node, workload: Any) 
                 return
             record(invocation, EventType.OK, None if value is NULL else value)
             yield Check(item, True, f"returned {events[-1].value!r:.80}")
+    for check in _check_samples(events, system, workload):
+        yield check
+
+
+def _check_samples(events: list[Event], system: System, workload: Any) -> Iterator[Check]:
     own = plugins.contributed(system, "checker")
     checkers = replace(workload, minimum={}).checkers(WorkloadOptions())
     recording = Recording(decode(b"".join(map(encode, events))))  # as a run stores it
@@ -170,12 +176,15 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
         for keywords in _keywords(step.method, system):
             if keywords.get("mode") in ("sequential", "stale", "eventual"):
                 await world.sleep(WEAK_READ_DELAY_S)
-            mode = [f"mode={keywords['mode']!r}"] if "mode" in keywords and len(system.read_modes) > 1 else []
-            item = _describe_call(system, step.method, ", ".join([*map(_show_argument, arguments), *mode]))
+            shown = [_show_argument(argument) for argument in arguments]
+            if "mode" in keywords and len(system.read_modes) > 1:
+                shown.append(f"mode={keywords['mode']!r}")
+            item = _describe_call(system, step.method, ", ".join(shown))
             try:
                 response = await getattr(client, step.method)(*arguments, **keywords)
                 value = response.value if response.matched else REFUSED
             except Exception as error:
+                # Where a rejection is expected, any definite failure counts as one.
                 if not isinstance(error, Definite if step.expected == REFUSED else Refused):
                     yield Check(item, False, describe_failure(error), MUST_SUCCEED)
                     return
@@ -188,17 +197,20 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
 
 
 def _describe_call(system: System, method: str, arguments: str) -> str:
-    """Names the methods that the user's client has, if the harness builds the operation from them."""
+    """Formats a call. If the harness builds the operation from other methods of the user's client, it names those."""
     client = getattr(system, "client", None)
-    is_derived = isinstance(client, type) and not hasattr(client, method)
-    if method == "dequeue" and is_derived:
-        return f"receive({arguments}) and acknowledge"
-    if method == "drain" and is_derived:
-        return f"{_describe_call(system, 'dequeue', arguments)} until empty"
-    return f"poll({arguments}) to the end" if method == "published" and is_derived else f"{method}({arguments})"
+    if isinstance(client, type) and not hasattr(client, method):
+        if method == "dequeue":
+            return f"receive({arguments}) and acknowledge"
+        if method == "drain":
+            return f"{_describe_call(system, 'dequeue', arguments)} until empty"
+        if method == "published":
+            return f"poll({arguments}) to the end"
+    return f"{method}({arguments})"
 
 
 def _keywords(method: str, system: System) -> list[dict[str, Any]]:
+    """Returns the keyword arguments for each call of a method. A read is called once in each mode."""
     if method in READS:
         return [{"mode": mode, "min_index": 0} for mode in system.read_modes]
     return [{"after": 0, "seconds": 1.0} if method == "watch" else {}]

@@ -76,6 +76,7 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
         if "time-limit" in overrides:
             commands = tuple(command for command in commands if command.words != _STOP)
     else:
+        # The run cannot be repeated exactly, so its faults become a schedule.
         inherited = _inherited_options(experiment, overrides, origin)
         options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
         script, options["time-limit"] = _recorded_timeline(folder, run, experiment, metadata)
@@ -83,11 +84,7 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
             script = replace(script, faults=tuple(replace(each, any_byte=True) for each in script.faults))
         if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:
             options["final-restart"] = True  # a schedule turns it off by default
-    # "none" removes a recorded option, as in `--bug none`.
-    removable = {"bug", *explicit_options(msgspec.to_builtins(experiment))}
-    options = {
-        name: value for name, value in override(options, overrides).items() if value != NONE or name not in removable
-    }
+    options = _without_removed(override(options, overrides), experiment)
     if script is not None and not overrides.keys() & {"nemesis", "schedule"}:
         if unused := sorted(overrides.keys() & _RANDOM_FAULT_OPTIONS):
             raise BadInput(
@@ -97,14 +94,20 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
     return _prepare(options, overrides, commands)
 
 
+def _without_removed(options: Mapping[str, Any], recorded: Experiment) -> dict[str, Any]:
+    """Leaves out the recorded options that the user has removed with "none", as in `--bug none`."""
+    removable = {"bug", *explicit_options(msgspec.to_builtins(recorded))}
+    return {name: value for name, value in options.items() if value != NONE or name not in removable}
+
+
 def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
-    """Returns True for a run of release 0.7, whose default disk did so, and for a replay of one."""
+    """Returns True if the run's power failures tore writes at any byte, as in release 0.7 and replays of its runs."""
     recorded = (mapping(event.value).get(SEMANTICS) for event in folder.history().nemesis)
     return str(run.get("version")).startswith("0.7.") or LINUX_ANY_BYTE in recorded
 
 
 def _is_interactive(run: Mapping[str, Any]) -> bool:
-    """A reopened simulation keeps the options of the original run, so only its commands show that it was a session."""
+    """Returns True for an interactive run. If a stored simulation was reopened, only its commands show that."""
     return bool(mapping(run.get("options")).get("steered") or mapping(run.get("simulation")).get("by_hand"))
 
 
@@ -124,7 +127,8 @@ def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
 def _prepare(
     options: Mapping[str, Any], overrides: Mapping[str, Any], commands: tuple[RecordedCommand, ...] | None
 ) -> tuple[Plan, str]:
-    steered = options.get("steered", False)  # validated without it, since a replayed session does allow --runs
+    # The options are validated as if the run were not interactive, because a replayed session does allow --runs.
+    steered = options.get("steered", False)
     plan, notice = prepare_plan({**options, "steered": False})
     schedule = overrides.get("schedule", plan.experiment.schedule and SCHEDULE)
     experiment = msgspec.structs.replace(plan.experiment, steered=steered, schedule=schedule)
@@ -188,7 +192,8 @@ def _recorded_timeline(
     begins_ns, ends_ns = fault_period(run, history, experiment)
     length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
     stored = Script() if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
-    if experiment.schedule is not None and not _is_interactive(run) and not metadata.manual_faults:
+    had_only_scripted_faults = not _is_interactive(run) and not metadata.manual_faults
+    if experiment.schedule is not None and had_only_scripted_faults:
         return _as_far_as_played(stored, history, length_s) if stored.has_conditions else (stored, length_s)
     scripted = [timed.command for timed in stored.commands() if isinstance(timed.command, Begin)]
     script = script_from_history(
@@ -223,8 +228,7 @@ def _truncate(script: Script, length_s: float) -> Script:
 
 
 def _schedule_options(script: Script, scratch: Path) -> dict[str, Any]:
-    """Writes the script to a file and returns the options that load it, so that it is validated like any other
-    schedule."""
+    """Writes the script to a file, so that it is validated like any schedule. Returns the options that load it."""
     if script == Script():
         return {"nemesis": NONE}
     write_atomically(scratch / SCHEDULE, write_script(script).encode())

@@ -139,7 +139,8 @@ class DaskCluster:
         paths = {name: getattr(task.experiment, name) for name in INPUT_OPTIONS}
         inputs = {name: self._pack_input(path) for name, path in paths.items() if path is not None}
         project_files, project = self._project(task.experiment)
-        inputs |= {"compose": project} if project else {}
+        if project:
+            inputs["compose"] = project
         response = self._send(function, Request(task, source_fingerprint(), inputs))
         if response.run_directory is not None:
             with suppress(StoreError):  # the result still counts, and the caller reports the missing directory
@@ -164,6 +165,7 @@ class DaskCluster:
             return self._projects[key]
 
     def _send(self, function: Callable[[T], R], request: Request[T]) -> Response[R]:
+        """Submits a request until it has a response, again whenever its machine or the connection is lost."""
         while True:
             with self._reserve_host(request.task.experiment.cluster) as host:
                 future = self._submit(host, function, request)
