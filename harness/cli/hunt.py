@@ -119,7 +119,9 @@ def hunt(
     _report(experiment, path, bug_results, finished, as_json)
     *buggy, control = bug_results
     passed = finished == len(bugs) and all(result.found for result in buggy) and control.verdict is Verdict.VALID
-    raise click.exceptions.Exit(1 if control.found else 0 if passed else 2)
+    if control.found:
+        raise click.exceptions.Exit(1)
+    raise click.exceptions.Exit(0 if passed else 2)
 
 
 def _select_bugs(catalogue: Mapping[str, Bug], names: Sequence[str], simulated: bool) -> list[str | None]:

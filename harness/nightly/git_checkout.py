@@ -93,8 +93,9 @@ def temporary_checkout(run: PlannedRun, commit: str) -> Iterator[Path]:
         if checkout is None:
             raise BadInput(f"the repository does not have the commit {commit[:SHORT]}")
         moved = relocate(run, checkout).experiment
-        if run.tested.build and (stale := executable_of(moved)) and not is_tracked(stale):
-            stale.unlink()  # a build might take today's executable for its own
+        copied = executable_of(moved) if run.tested.build else None
+        if copied and not is_tracked(copied):
+            copied.unlink()  # it is the working tree's executable, which the build might consider up to date
         try:
             yield checkout
         finally:
@@ -177,8 +178,10 @@ def export_commit(source: Path, commit: str, target: Path, left_out: Path | None
     root = repository_root(source)
     if root is None or not has_commit(root, commit):
         return None
-    if "promisor=true" in git(root, "config", "--list"):  # only a partial clone itself can fetch its missing files
-        git(root, "diff", "--shortstat", git(root, "hash-object", "-t", "tree", os.devnull).strip(), commit, "--")
+    if "promisor=true" in git(root, "config", "--list"):
+        # Only a partial clone itself can fetch its missing files. A diff against the empty tree makes it do so.
+        empty_tree = git(root, "hash-object", "-t", "tree", os.devnull).strip()
+        git(root, "diff", "--shortstat", empty_tree, commit, "--")
     git(root, "clone", "--quiet", "--shared", "--no-checkout", ".", str(target.absolute()))
     git(target, "checkout", "--quiet", "--detach", commit)
     shutil.copymode(root, target)
@@ -194,7 +197,7 @@ def export_commit(source: Path, commit: str, target: Path, left_out: Path | None
 def _submodules(checkout: Path) -> Iterator[tuple[str, str]]:
     """Yields the path and the commit of each submodule."""
     for line in git(checkout, "ls-files", "--stage", "-z").split("\0"):
-        if line.startswith("160000 "):
+        if line.startswith("160000 "):  # the mode of a submodule, followed by its commit
             yield line.partition("\t")[2], line.split()[1]
 
 

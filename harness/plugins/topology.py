@@ -126,8 +126,9 @@ def parse_selection(entries: Iterable[str]) -> tuple[list[Selector], list[str]]:
             left_out.append(entry[1:])
             continue
         match = _ENTRY.fullmatch(entry)
-        port = int(match[3]) if match and (match[3] or "").isdecimal() else None
-        if not match or (port or 0) > 65535:
+        role, names, suffix = match.groups() if match else (None, None, None)
+        port = int(suffix) if suffix and suffix.isdecimal() else None
+        if names is None or (port or 0) > 65535:
             raise BadInput(f"{entry!r} in --services is not of the form NAME, ROLE=NAME+NAME, NAME:PORT or -NAME.")
-        selected += [Selector(name, match[1], bool(match[3]), port) for name in match[2].split("+")]
+        selected += [Selector(name, role, clients=bool(suffix), port=port) for name in names.split("+")]
     return selected, left_out

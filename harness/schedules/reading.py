@@ -140,7 +140,7 @@ def _fault(table: Mapping[str, Any], bounds: Bounds) -> ScriptedFault:
     kind = bounds.load_kind(name)
     at_s, until_s = _span(table, bounds)
     details = {key: value for key, value in table.items() if key not in _COMMON_KEYS}
-    # Files from before there was a choice name none, and mean POSIX.
+    # Earlier releases had only POSIX semantics, so that is what a power failure without this key means.
     semantics = details.pop(SEMANTICS, POSIX) if cuts_power(name, details) else LINUX
     if semantics not in (LINUX, LINUX_ANY_BYTE, POSIX):
         raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')
@@ -172,7 +172,8 @@ def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:
     if isinstance(share, bool) or not isinstance(share, int | float) or not 0 <= share < 1:
         raise BadInput(f"'served_share' takes a number that is at least 0 and less than 1, not {share!r}")
     timeout_s = _time(table, "timeout") if "timeout" in table else None
-    if (fired := table.get("fired", False)) and (key != "end_when" or "steps" not in fault):
+    fired = table.get("fired", False)
+    if fired and (key != "end_when" or "steps" not in fault):
         raise BadInput("'fired' belongs in the 'end_when' of a trigger")
     return Condition(writes, table.get("new_leader", False), table.get("all_nodes", False), timeout_s, share, fired)
 

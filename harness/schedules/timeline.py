@@ -99,7 +99,9 @@ class Script:
 
 
 def _begin(name: str, fault: ScriptedFault) -> ScheduledCommand:
-    """A fault with any condition has one at its beginning, so that its duration counts from when it took effect."""
+    """Returns the command that begins a fault.
+
+    If only its end has a condition, it gets an empty one, so that its duration counts from when it took effect."""
     condition = (fault.begin_when or Condition()) if fault.has_conditions else None
     command = Begin(
         name, fault.kind, fault.variant, insist=True, exact=fault.exact, strict=fault.strict, any_byte=fault.any_byte

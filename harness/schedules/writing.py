@@ -38,7 +38,8 @@ def _fault_lines(fault: ScriptedFault) -> Iterator[str]:
     if fault.variant is not None:
         yield f"variant = {toml(fault.variant)}\n"
     if fault.cuts_power:
-        yield f"{SEMANTICS} = {toml(POSIX if fault.strict else LINUX_ANY_BYTE if fault.any_byte else LINUX)}\n"
+        lenient = LINUX_ANY_BYTE if fault.any_byte else LINUX
+        yield f"{SEMANTICS} = {toml(POSIX if fault.strict else lenient)}\n"
     for name, value in (fault.exact or {}).items():
         is_steps = name == STEPS and isinstance(value, list) and all(isinstance(step, dict) for step in value)
         yield f"{name} = {_step_list(value) if is_steps else toml(value)}\n"

@@ -62,7 +62,8 @@ class FailurePeriod:
         options = [Evidence(sum(failed.values()), len(failed), len(distinct_runs(self.clean)) - replays)]
         if (schedule := self.schedule) is not None:
             options.append(Evidence(schedule.failed, schedule.runs, replays))
-        return min(options, key=lambda each: (not each.seen, each.runs_missing))
+        with_failures = [each for each in options if each.seen]
+        return min(with_failures or options, key=lambda each: each.runs_missing)
 
     @property
     def runs_missing(self) -> int:

@@ -316,7 +316,8 @@ def _absence_row(absent: AbsentFailure, comparison: Comparison) -> Row:
 
 def _regression_row(regression: Regression) -> Row:
     what = f"{plain(metric_label(regression.figure), MAX_WIDTH)}, {_cells([regression.cell])}"
-    unit = "ms" if regression.figure.endswith(" ms") else "ops/s" if regression.figure == THROUGHPUT else "s"
+    time_unit = "ms" if regression.figure.endswith(" ms") else "s"
+    unit = "ops/s" if regression.figure == THROUGHPUT else time_unit
     change = f"{format_number(regression.old)} -> {format_number(regression.new)} {unit}"
     versions = plain(version_range(regression.before, regression.since), 80)
     return Row("SLOWER", what, change, f"{versions} ({regression.pairs} pairs)")

@@ -289,10 +289,12 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
 
     @property
     def lease_share(self) -> float | None:
-        """The fraction of a lease's duration that is guaranteed despite clock drift, such as 0.91 if clocks may run
-        10% fast."""
-        share = 1 - (DRIFT_BOUND if self.drift_bound is None else self.drift_bound) / 100
-        return share if 1 / (1 + (self.drift or 0) / 100) >= share else None
+        """The fraction of a lease's duration that is guaranteed, such as 0.9 if nodes allow for 10% of drift.
+
+        It is None if the run's clocks drift by more than the nodes allow for."""
+        guaranteed = 1 - (DRIFT_BOUND if self.drift_bound is None else self.drift_bound) / 100
+        on_fastest_clock = 1 / (1 + (self.drift or 0) / 100)
+        return guaranteed if on_fastest_clock >= guaranteed else None
 
     def workload_options(self, declared: Traits) -> WorkloadOptions:
         """Returns the options for the workloads, on a system that declares these traits."""

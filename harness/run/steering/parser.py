@@ -111,8 +111,9 @@ def split_duration(words: Sequence[str]) -> tuple[list[str], float | None]:
         del rest[at : at + 2]
         if not 0 < seconds <= MAX_DURATION_S:
             raise BadInput(f"{FOR} must be positive and at most {MAX_DURATION_S:g} s; use {HOLD} for no limit.")
-    if (option := next((word for word in rest if word.startswith("--")), None)) is not None:
-        raise unknown_word(option, [FOR, HOLD])
+    for word in rest:
+        if word.startswith("--"):
+            raise unknown_word(word, [FOR, HOLD])
     if not rest:
         raise BadInput(NO_COMMAND)
     return rest, seconds
@@ -183,14 +184,10 @@ def _value(name: str, text: str) -> Any:
         return text == "true"
     if name.endswith("_s") and _DURATION.fullmatch(text):
         return duration(text)
-    try:
-        return int(text)
-    except ValueError:
-        pass
-    try:
-        return float(text)
-    except ValueError:
-        return text
+    for convert in (int, float):
+        with suppress(ValueError):
+            return convert(text)
+    return text
 
 
 def _groups(words: Sequence[str], view: ClusterView) -> list[list[str]]:

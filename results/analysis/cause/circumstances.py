@@ -175,6 +175,7 @@ def _succeeded_by(new: Leadership, evidence: Evidence) -> Claim:
 
 
 def _written(write: Operation, leader: Leadership | None) -> list[Claim]:
+    """Says where and when a write was served, which is how the sentence about a loss begins."""
     verb = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
     what, when = describe_operation(write), format_time(write.done_ns)
     if leader is not None and leader.node == write.node:
@@ -223,6 +224,7 @@ def isolation_claim(node: str, cut: Isolation, time: int) -> Claim:
 
 
 def _gone(miss: Miss) -> Claim:
+    """Returns the clause with which the sentence about a loss ends."""
     read = f", and the {miss.reader.f} on {miss.reader.node} at {format_time(miss.reader.done_ns)} missed it"
     return operation_claim(", and the write was gone" if miss.is_lost else read, miss.reader)
 
@@ -289,20 +291,23 @@ def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return None
     cut = evidence.isolation_at(node, end)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
-        return _behind(ISOLATED_NODE, isolation_claim(node, cut, end), miss)
+        return _stale_read(ISOLATED_NODE, isolation_claim(node, cut, end), miss)
     cut = evidence.isolation_at(node, miss.written)
     healed = [fault for fault in evidence.faults if cut is not None and fault.id == cut.fault]
     return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
 
 
 def _paused_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects a read on a node that had just resumed from a pause which began before the write reached it."""
     faults = pauses(miss.reader.node or "", evidence) if miss.reader.node != miss.write.node else []
     in_time = [fault for fault in faults if fault.from_ns <= miss.written + REPLICATION_NS]
     return _after_fault(PAUSED_NODE, "resumed from a pause", in_time, miss, evidence)
 
 
 def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
-    """A restart explains a much older write's absence only if the node showed that write again afterwards."""
+    """Detects a read on a node that had just restarted.
+
+    That explains why it missed a much older write only if the node showed that write again afterwards."""
     node = miss.reader.node
     recovered = any(read.node == node for read in miss.seen_after(miss.reader.invoke.time))
     faults = [fault for fault in crashes(evidence) if node in fault.names("targets")]
@@ -318,11 +323,11 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
         if release.earliest <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
             when = "around the time" if end < release.latest else f"{format_delay(release, end)} after"
             text = f", {when} it {verb}"
-            return _behind(name, fault_claim(text, fault, evidence), miss)
+            return _stale_read(name, fault_claim(text, fault, evidence), miss)
     return None
 
 
-def _behind(name: str, state: Claim, miss: Miss) -> Circumstance:
+def _stale_read(name: str, state: Claim, miss: Miss) -> Circumstance:
     return Circumstance(name, miss.reader, [_served(miss.reader), state, _missed(miss)], [miss.reader.node or ""])
 
 

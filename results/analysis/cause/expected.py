@@ -138,8 +138,8 @@ def _since_last_correct(
         return power if circumstance == LOST_IN_POWER_LOSS else faults
     if circumstance == CANNOT_RESTART:  # the node did start after its previous stop
         own = [fault for fault in faults if fault.effects & CRASHES and anomaly.details.get("node") in victims(fault)]
-        stops = [position for position, fault in enumerate(own[:-1]) if Effect.STOPS_PROCESS in fault.effects]
-        return own[max(stops, default=-1) + 1 :]
+        earlier_stops = [index for index, fault in enumerate(own[:-1]) if Effect.STOPS_PROCESS in fault.effects]
+        return own[earlier_stops[-1] + 1 :] if earlier_stops else own
     crashed_ns = whole(anomaly.details.get("time"))
     if anomaly.kind == NODE_FAILED and crashed_ns:
         return evidence.during(crashed_ns - NEAR_NS, crashed_ns, faults)

@@ -61,8 +61,9 @@ class _Finder:
         return fault_event(fault, (self._suspects.hit_by(fault) or victims(fault))[0], self._evidence)
 
     def _events(self, faults: Iterable[Fault]) -> list[Claim]:
-        """Puts first the faults that were closest to an event of the anomaly."""
-        return [*map(self.event, sorted(faults, key=lambda each: (self._distance_ns(each), -each.from_ns)))]
+        """Describes faults, beginning with those closest to an event of the anomaly, and among those the latest."""
+        ordered = sorted(faults, key=lambda fault: (self._distance_ns(fault), -fault.from_ns))
+        return [self.event(fault) for fault in ordered]
 
     def _distance_ns(self, fault: Fault) -> int:
         return self._suspects.distance_ns(fault.from_ns, fault.until_ns)
@@ -105,7 +106,8 @@ class _Finder:
     def undone_rename(self) -> Iterator[Claim]:
         """Only one power failure undid a rename on a suspect, which may have gone on with the old file."""
         for node, (begin, end) in self._suspects.periods.items():
-            faults = self._evidence.during(min(begin, self._suspects.last_correct_ns or begin), end)
+            since = min(begin, self._suspects.last_correct_ns or begin)
+            faults = self._evidence.during(since, end)
             renames = [each for fault in faults for each in damage_of(fault, node) if each.undone == RENAMING]
             if len({each.fault.id for each in renames}) == 1:
                 failure = fault_event(renames[0].fault, node, self._evidence)
