@@ -148,13 +148,16 @@ class Stack:
             # The file has a cluster of stores. It takes several programs and databases to outweigh that.
             store_users = [first for first, *_ in roles if first in programs and self._needs[first] & self.stores]
             return len(store_users) > 1 and len(databases) > 1
-        # Otherwise the programs themselves may be a cluster, of unknown software.
+        # Replicated programs are a cluster of unknown software, unless they use a database and ignore each other.
         groups = group_services(self._services).values()
         replicas = [names for names in groups if len(names) > 1 and names[0] in programs]
         if replicas:
             return bool(databases) and not any(map(self._list_each_other, replicas))
+        if stores:
+            return True
+        # Without a store, an application has at least one service that the file builds, and no image twice.
         is_built = any(self._services[name].build for name in programs)
-        return bool(stores) or (is_built and not any(self._shares_image(name, programs) for name in programs))
+        return is_built and not any(self._shares_image(name, programs) for name in programs)
 
     def _are_connected(self, programs: Sequence[str]) -> bool:
         """Returns False if the programs only stand beside stores that are published for use from outside."""
@@ -207,7 +210,7 @@ class Stack:
         """Returns True if a service could as well be a job or an unknown tool."""
         if name in self.stores:  # a store's image may also run a command, or only hold a volume
             return bool(program(self._services[name])) and not (self._has_port(name) or self._callers(name))
-        if any(map(self._is_own_code, self._callers(name))):
+        if any(map(self._is_own_code, self._callers(name))):  # then only a stand-alone foreign image is in doubt
             return not (self._is_own_code(name) or self._needs[name])
         is_surely_a_part = self._keeps_running(name) and self._is_own_code(name) and self._needs[name] & self.stores
         return not is_surely_a_part

@@ -63,6 +63,7 @@ def group_services(
     jobs = find_jobs(services)
     groups: list[list[Service]] = []
     for service in services.values():
+        # The service joins every group in which it has a replica, but jobs stay apart from other services.
         comparable = [group for group in groups if (group[0].name in jobs) == (service.name in jobs)]
         merged = []
         for group in comparable:
