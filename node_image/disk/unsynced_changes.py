@@ -96,6 +96,23 @@ def size_after(size: int, changes: Iterable[Change]) -> int:
     return size
 
 
+def has_unwritten_bytes(size: int, changes: Sequence[Change]) -> bool:
+    """Returns True if the changes extend a file of `size` bytes by a range that they do not write."""
+    final_size = size_after(size, changes)
+    written: list[tuple[int, int]] = []
+    limit = final_size  # the smallest size that the file has after the change in question
+    for change in reversed(changes):
+        if isinstance(change, Resize):
+            limit = min(limit, change.size)
+        elif isinstance(change, Write):
+            written.append((change.offset, min(change.end, limit)))
+    filled = min(size, limit)
+    for begin, end in sorted(written):
+        if begin <= filled:
+            filled = max(filled, end)
+    return filled < final_size
+
+
 def settled_after(settled: int, changes: Sequence[Change]) -> int:
     """Returns the length of the file prefix that the changes leave untouched, or `settled` if there are no changes."""
     if not changes:

@@ -28,6 +28,7 @@ from .unsynced_changes import (
     Tear,
     Write,
     can_tear,
+    has_unwritten_bytes,
     overlay,
     settled_after,
     size_after,
@@ -541,14 +542,7 @@ def _choose_survivors(node: Node, rng: Random, tear: Tear, any_byte: bool) -> li
 
 def _leaves_zeros(node: Node, surviving: Sequence[Change]) -> bool:
     """Returns True if the surviving changes leave a hole that the file would not have with all of its changes."""
-
-    def has_holes(changes: Sequence[Change]) -> bool:
-        filled = node.stored_size
-        for change in changes:
-            filled = min(filled, change.size) if isinstance(change, Resize) else filled + written_bytes([change])
-        return size_after(node.stored_size, changes) > filled
-
-    return has_holes(surviving) and not has_holes(node.changes)
+    return has_unwritten_bytes(node.stored_size, surviving) and not has_unwritten_bytes(node.stored_size, node.changes)
 
 
 def _describe(step: Step, paths: dict[Inode, str]) -> Unsynced:

@@ -197,6 +197,16 @@ def test_zeros_in_a_rewritten_file_are_reported() -> None:
     assert (content(disk, inode), loss.left_zeros) == (bytes(9), True)
 
 
+@pytest.mark.parametrize("seed", range(8))
+def test_an_overwrite_does_not_hide_the_zeros_of_a_torn_append(seed: int) -> None:
+    disk = volume()
+    inode = durable(disk, b"a", b"x" * 512)
+    disk.write(inode, 0, b"y" * 512)
+    disk.write(inode, 512, b"z" * 1024)
+    [loss] = disk.lose_power(Random(seed), tear="sector").files
+    assert (content(disk, inode).count(0), loss.left_zeros) == (512, True)
+
+
 def test_rename_is_atomic() -> None:
     def replace(disk: Volume) -> None:
         durable(disk, b"a", b"old")
