@@ -271,6 +271,7 @@ class FileSystem:
     async def setattr(
         self, inode: Inode, fields: int, size: int, seconds: int, nanoseconds: int, mode: int, uid: int, gid: int
     ) -> bytes:
+        _fail_if(self.faults.off, errno.EIO)
         node = self.volume.node(inode)
         self.volume.touch(node)
         if fields & fuse.SET_SIZE:

@@ -114,6 +114,17 @@ def test_without_power_every_call_fails_and_old_handles_stay_dead(disk):
     assert not disk.volume.is_dirty(disk.log)
 
 
+def test_attributes_cannot_change_without_power(disk):
+    def chmod():
+        return disk.call("setattr", disk.log, fuse.SET_MODE, 0, 0, 0, stat.S_IFREG | 0o600, 0, 0).result
+
+    disk.cut()
+    assert (chmod(), disk.volume.node(disk.log).mode) == ("EIO", FILE)
+    disk.do("power")
+    chmod()
+    assert disk.volume.node(disk.log).mode == stat.S_IFREG | 0o600
+
+
 def test_a_strict_cut_reports_records_and_leaves_out_removed_files_first(disk):
     for number in range(300):
         disk.create(b"%d" % number)
