@@ -6,10 +6,12 @@ they take too much memory. A power failure discards some or all of the rest.
 
 **What a power failure loses.**
 
-- A prefix of each file's unsynced changes (writes, truncations) survives, plus part of the next write. An append ends
-  at a page, unless the failure is strict. Some sectors of the surviving writes may never have reached the disk.
-- A prefix of the unsynced creations, renames and removals survives. As on ext4 and XFS, it includes those before any
-  sync that had to store metadata. A *strict* failure respects only the syncs of directories, as POSIX allows.
+By default, it loses only what ext4 or XFS can lose. A *strict* failure may lose anything that POSIX does not guarantee.
+
+- A prefix of each file's unsynced changes (writes, truncations) survives, plus part of the next write. An append is cut
+  at a page boundary, or at any byte if the failure is strict. The surviving writes may also lack single sectors.
+- A prefix of the unsynced creations, renames and removals survives. By default, any sync that had to store metadata
+  makes all earlier ones durable. In a strict failure, only the sync of a directory does.
 
 **After a failed sync** the data stays readable, but its pages count as clean, as in Linux. The next sync succeeds
 without writing them, and a power failure loses them unless they have been changed and synced again.

@@ -13,7 +13,7 @@ from .namespace import Inode
 from .unsynced_changes import Change, Hole, Resize
 
 MAX_OPEN_FILES: Final = 16
-"""A database has thousands of files, and Docker Engine 29 allows a process 1,024 descriptors."""
+"""Files cannot all stay open: a database has thousands, and Docker Engine 29 allows a process 1,024 descriptors."""
 _PUNCH_HOLE: Final = 3
 """These bits are FALLOC_FL_PUNCH_HOLE and FALLOC_FL_KEEP_SIZE."""
 _ZEROS: Final = bytes(1 << 20)
@@ -79,8 +79,9 @@ class FolderStore:
 
 
 def _punch(file: int, hole: Hole) -> None:
-    """Writes zeros if the real file system has no holes."""
-    if ctypes.CDLL(None).fallocate(file, _PUNCH_HOLE, *map(ctypes.c_int64, (hole.offset, hole.end - hole.offset))):
+    """Punches a hole into a file, or writes zeros if the real file system does not support that."""
+    length = hole.end - hole.offset
+    if ctypes.CDLL(None).fallocate(file, _PUNCH_HOLE, ctypes.c_int64(hole.offset), ctypes.c_int64(length)) != 0:
         end = min(hole.end, os.fstat(file).st_size)
         for offset in range(hole.offset, end, len(_ZEROS)):
             _write_all(file, _ZEROS[: end - offset], offset)

@@ -33,16 +33,15 @@ from typing import Any, Final
 from .corruption import VolumeDamage, damage, repair
 from .crash_points import Call, Occurrences, read_point
 from .event_loop import EventLoop
-from .filesystem import Faults, FileSystem, PowerCutTrigger, SyncStats
+from .filesystem import Faults, FileSystem, PowerCut, SyncStats
 from .held_calls import Watch
-from .unsynced_changes import Tear
 from .volume import Outage, Unsynced
 
 _MAX_REPORTED: Final = 20
 """The maximum number of files, and of directory changes, in the report of an outage."""
 TORN_SYNC_PROBABILITY: Final = 0.5
-"""A power failure at a held sync comes in the middle of it this often. Otherwise it would often lose nothing, or undo
-a change cleanly, although a trigger may have waited long for that sync."""
+"""The probability that a power failure tears a write if it happens while a sync is held. A trigger may have waited long
+for that sync, and without tearing, the failure would often lose nothing or only whole changes."""
 
 
 class Control:
@@ -136,50 +135,32 @@ class Control:
         return before
 
     async def _watch(self, within_s: float, among: list[Any], not_among: list[Any], **fields: Any) -> dict[str, Any]:
-        points, other_than = ([read_point(**point) for point in listed] for listed in (among, not_among))
-        watch = Watch(points=points, other_than=set(other_than), **fields)
-        return _describe(await self._disk.calls.watch(watch, within_s))
+        points = [read_point(**point) for point in among]
+        other_than = {read_point(**point) for point in not_among}
+        return _describe(await self._disk.calls.watch(Watch(points=points, other_than=other_than, **fields), within_s))
 
-    async def _cut(
-        self,
-        pid: int,
-        seed: int,
-        after: int | None,
-        tear: Tear,
-        within_s: float,
-        strict: bool = False,
-        any_byte: bool = False,
-    ) -> dict[str, Any]:
-        rng, held = Random(seed), self._disk.calls.held
-        if after is not None or tear:
-            trigger = PowerCutTrigger(pid, rng, after or 0, tear, strict, any_byte)
-            outage, at_work = await self._cut_later(trigger, within_s)
-            timing = {"at_work": at_work}
+    async def _cut(self, pid: int, seed: int, after: int | None, within_s: float, **how: Any) -> dict[str, Any]:
+        """Cuts the power, and reports what was lost. `how` holds `tear`, `strict` and `any_byte`."""
+        cut, held = PowerCut(pid, Random(seed), calls_left=after or 0, **how), self._disk.calls.held
+        report = _describe(held)
+        if after is not None or cut.tear:
+            outage, report["at_work"] = await self._cut_later(cut, within_s)
         else:
-            tear = held is not None and held.name == "sync" and rng.random() < TORN_SYNC_PROBABILITY
-            outage, timing = self._disk.lose_power(pid, rng, tear=tear, strict=strict, any_byte=any_byte), {}
-        return {
-            "semantics": "posix" if strict else "linux",
-            "lost_bytes": outage.lost_bytes,
-            "kept_bytes": sum(loss.kept_bytes for loss in outage.files),
-            "files": [loss._asdict() for loss in outage.files[:_MAX_REPORTED]],
-            "lost_names": _most_telling(outage.names),
-            **({"lost_only_under_posix": _most_telling(outage.only_under_posix)} if outage.only_under_posix else {}),
-            **_describe(held),
-            **timing,
-        }
+            cut.tear = held is not None and held.name == "sync" and cut.rng.random() < TORN_SYNC_PROBABILITY
+            outage = self._disk.lose_power(cut)
+        return {"semantics": "posix" if cut.strict else "linux", **_describe_outage(outage), **report}
 
-    async def _cut_later(self, trigger: PowerCutTrigger, within_s: float) -> tuple[Outage, bool]:
-        """Returns the outage, and whether the server's calls have caused it in time."""
+    async def _cut_later(self, cut: PowerCut, within_s: float) -> tuple[Outage, bool]:
+        """Lets the server's calls trigger a cut, or else the timeout. Returns the outage, and whether a call did."""
         self._disk.end_trigger()
-        self._disk.trigger = trigger
-        await trigger.fired.wait(within_s)
-        if trigger.outage is not None:
-            return trigger.outage, True
-        if trigger.fired.is_set:
+        self._disk.trigger = cut
+        await cut.fired.wait(within_s)
+        if cut.outage is not None:
+            return cut.outage, True
+        if cut.fired.is_set:
             raise ValueError("the power failure was cancelled, or the server had ended")
         self._disk.end_trigger()
-        return self._disk.fire(trigger), False
+        return self._disk.lose_power(cut), False
 
     def _repair(self) -> dict[str, Any]:
         """Undoes the damage in reverse order and reports which files were repaired."""
@@ -187,8 +168,20 @@ class Control:
         return {"repaired": [corruption.path for corruption in damages if repair(self._disk.volume, corruption)]}
 
 
-def _most_telling(changes: list[Unsynced]) -> list[dict[str, str]]:
-    """Shortens a long list of undone changes, leaving out first the files that the server had removed."""
+def _describe_outage(outage: Outage) -> dict[str, Any]:
+    report = {
+        "lost_bytes": outage.lost_bytes,
+        "kept_bytes": sum(loss.kept_bytes for loss in outage.files),
+        "files": [loss._asdict() for loss in outage.files[:_MAX_REPORTED]],
+        "lost_names": _shortened(outage.names),
+    }
+    if outage.only_under_posix:
+        report["lost_only_under_posix"] = _shortened(outage.only_under_posix)
+    return report
+
+
+def _shortened(changes: list[Unsynced]) -> list[dict[str, str]]:
+    """Limits a list of undone changes. Those of files that the server had removed matter least, and go first."""
     if len(changes) > _MAX_REPORTED:
         removed = {change.path for change in changes if change.kind == "removing"}
         changes = sorted(changes, key=lambda change: change.path in removed)

@@ -1,11 +1,12 @@
-"""Names the calls that a server makes, so that a search can tell which kinds of call it has interrupted.
+"""Classifies a server's calls to the disk as crash points, so that a search can tell which ones it has interrupted.
 
-A crash point is a call, its file, and what else is at risk, with the digits and random words left out of names:
+A crash point is a call, its file, and the other changes that a power failure could undo at that moment. Numbers and
+random words in paths become "#", so that repetitions of a step have the same point:
 
     Point("sync", "snap", (Unsynced("renaming", "snap/#.db", "snap/tmp#"),))
 
-checkers/crash_points.py has the same records for the harness, and prints them. Appended and overwritten data is not
-listed. Some always is unsynced, and it would multiply the number of points.
+checkers/crash_points.py has the same records for the harness, and prints them. Unsynced appends and overwrites are not
+listed: a server always has some, and they would multiply the number of points.
 """
 
 from __future__ import annotations
@@ -22,9 +23,11 @@ from .volume import Unsynced, Volume
 
 WRITE: Final = "write"
 MAX_LISTED: Final = 3
+"""The maximum number of unsynced changes in one point."""
 MAX_POINTS: Final = 500
-"""A server that names its files after keys has any number of them."""
+"""The maximum number of distinct points. A server that names its files after keys would have any number."""
 MAX_TIMES: Final = 50
+"""How many of its latest times are kept for each point."""
 _NUMBER: Final = re.compile(r"(?<![a-z])[0-9a-f]*\d[0-9a-f]*(?![a-z])|\d+")
 _LONG_WORD: Final = re.compile(r"[A-Za-z#]{6,}")
 _READABLE: Final = re.compile(r"#?(?:[A-Z]+|(?:[a-z]{2,})?(?:[A-Z][a-z]{2,})*|[a-z]{3,}#[a-z]{3,})#?")
@@ -37,18 +40,18 @@ class Point(NamedTuple):
     unsynced: tuple[Unsynced, ...] = ()
 
     def is_at(self, wanted: Point) -> bool:
-        """Returns whether this is the wanted call, if one is named, with at least the wanted things unsynced."""
+        """Returns True if this point has the `wanted` call and path, if any, and all of its unsynced changes."""
         if wanted.call and (wanted.call, wanted.path) != (self.call, self.path):
             return False
         return {*wanted.unsynced} <= {*self.unsynced}
 
     def to_json(self) -> dict[str, Any]:
-        return {"call": self.call, "path": self.path, "unsynced": [thing._asdict() for thing in self.unsynced]}
+        return {"call": self.call, "path": self.path, "unsynced": [change._asdict() for change in self.unsynced]}
 
 
 def read_point(call: str = "", path: str = "", unsynced: Iterable[dict[str, str]] = ()) -> Point:
-    """Takes the fields of a point's JSON. A schedule may have numbers in its paths."""
-    return Point(call, without_numbers(path), tuple(_generalize(Unsynced(**thing)) for thing in unsynced))
+    """Creates a point from the fields of its JSON. It replaces numbers, because a schedule may have them in paths."""
+    return Point(call, without_numbers(path), tuple(_generalize(Unsynced(**change)) for change in unsynced))
 
 
 class Call(NamedTuple):
@@ -67,8 +70,8 @@ def without_numbers(text: str) -> str:
     return _LONG_WORD.sub(lambda word: word[0] if _READABLE.fullmatch(word[0]) else "#", _NUMBER.sub("#", text))
 
 
-def _generalize(thing: Unsynced) -> Unsynced:
-    return Unsynced(thing.kind, without_numbers(thing.path), without_numbers(thing.source))
+def _generalize(change: Unsynced) -> Unsynced:
+    return Unsynced(change.kind, without_numbers(change.path), without_numbers(change.source))
 
 
 def describe_call(volume: Volume, name: str, path: str) -> Call:
@@ -83,24 +86,24 @@ def _describe_call(name: str, path: str, at_risk: tuple[Unsynced, ...]) -> Call:
 
 
 @dataclass
-class _Occurred:
+class _Tally:
     count: int = 0
     times: deque[float] = field(default_factory=lambda: deque(maxlen=MAX_TIMES))
 
 
 class Occurrences:
-    """How often each crash point has occurred, and when it last did."""
+    """How often each crash point has tally, and when it last did."""
 
     def __init__(self) -> None:
-        self._points: dict[Point, _Occurred] = {}
+        self._points: dict[Point, _Tally] = {}
 
     def add(self, point: Point) -> None:
-        if (occurred := self._points.get(point)) is None:
+        if (tally := self._points.get(point)) is None:
             if len(self._points) == MAX_POINTS:
                 return
-            occurred = self._points[point] = _Occurred()
-        occurred.count += 1
-        occurred.times.append(time.monotonic())
+            tally = self._points[point] = _Tally()
+        tally.count += 1
+        tally.times.append(time.monotonic())
 
     def to_json(self) -> list[dict[str, Any]]:
         """Times are given as ages, because the harness may have another clock."""

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 from typing import Final
@@ -11,7 +12,7 @@ BLOCK_BYTES: Final = 4096
 
 
 class Extents:
-    """Methods take the bytes from `begin` up to `end`."""
+    """A set of blocks. Its methods take a range of byte offsets, from `begin` up to but excluding `end`."""
 
     def __init__(self) -> None:
         self._edges: list[int] = []
@@ -26,23 +27,34 @@ class Extents:
         return (sum(self._edges[1::2]) - sum(self._edges[::2])) * BLOCK_BYTES
 
     def covers(self, begin: int, end: int) -> bool:
+        """Returns True if the set has every block that the byte range touches."""
         position = bisect_right(self._edges, begin // BLOCK_BYTES)
-        return position % 2 == 1 and end <= self._edges[position] * BLOCK_BYTES
+        return _is_inside(position) and end <= self._edges[position] * BLOCK_BYTES
 
     def add(self, begin: int, end: int) -> bool:
-        """Adds every block that the bytes touch, and returns whether any was missing."""
+        """Adds every block that the byte range touches, and returns whether any was missing."""
         if self.covers(begin, end):
             return False
-        self._set(begin // BLOCK_BYTES, -(-end // BLOCK_BYTES), present=True)
+        self._set(begin // BLOCK_BYTES, math.ceil(end / BLOCK_BYTES), present=True)
         return True
 
     def remove(self, begin: int, end: int) -> None:
-        """Removes the blocks that lie entirely within the bytes."""
-        self._set(-(-begin // BLOCK_BYTES), end // BLOCK_BYTES, present=False)
+        """Removes the blocks that lie entirely within the byte range."""
+        self._set(math.ceil(begin / BLOCK_BYTES), end // BLOCK_BYTES, present=False)
 
     def _set(self, first: int, stop: int, *, present: bool) -> None:
-        if first < stop:
-            left, right = bisect_left(self._edges, first), bisect_right(self._edges, stop)
-            # An odd position is inside a range. An edge is needed where the surroundings differ from the new part.
-            edges = [edge for edge, position in ((first, left), (stop, right)) if position % 2 != present]
-            self._edges[left:right] = edges
+        """Adds or removes the blocks from `first` up to `stop`, by replacing the edges between them."""
+        if first >= stop:
+            return
+        left, right = bisect_left(self._edges, first), bisect_right(self._edges, stop)
+        edges = []  # one is needed wherever the neighboring block differs from the new ones
+        if _is_inside(left) != present:
+            edges.append(first)
+        if _is_inside(right) != present:
+            edges.append(stop)
+        self._edges[left:right] = edges
+
+
+def _is_inside(edges_before: int) -> bool:
+    """Returns True if a block that follows this many edges lies within a range."""
+    return edges_before % 2 == 1

@@ -24,7 +24,7 @@ from .held_calls import HeldCalls
 from .namespace import Inode
 from .processes import kill_server
 from .unsynced_changes import Tear
-from .volume import ROOT, Node, Outage, Volume
+from .volume import ROOT, Node, Outage, Volume, fail_if, os_error
 
 PROBE_NAME: Final = b".raftstorm-probe"
 """A hidden, unstored file in the root. It is subject to the same faults as other files, so the harness can verify a
@@ -54,18 +54,18 @@ class Faults:
 
 
 @dataclass
-class PowerCutTrigger:
-    """A pending power failure that fires after `left` more changes and syncs. With `tear`, only syncs that can be torn
-    count."""
+class PowerCut:
+    """A request to cut the power. `pid` is the server to kill, and the next four fields go to `Volume.lose_power`."""
 
     pid: int
     rng: Random
-    left: int
-    tear: Tear
-    strict: bool
+    tear: Tear = False
+    strict: bool = False
     any_byte: bool = False
+    calls_left: int = 0
+    """How many more changes and syncs a deferred cut lets pass. With `tear`, only syncs that can be torn count."""
     outage: Outage | None = None
-    """It stays None if the trigger is cancelled."""
+    """The result of a deferred cut. It stays None if the cut is cancelled."""
     fired: Event = field(default_factory=Event)
 
 
@@ -96,11 +96,12 @@ class FileSystem:
         """The speed of the healthy disk. A fault's delay comes on top."""
         self.calls = HeldCalls()
         self.occurrences = Occurrences()
-        self.trigger: PowerCutTrigger | None = None
+        self.trigger: PowerCut | None = None
+        """A deferred power cut that is waiting for the server's calls."""
         self.outage: Outage | None = None
         """The most recent power failure."""
         self.unsupported: dict[str, float] = {}
-        """When each call was last refused that a real file system would have served."""
+        """The calls that a real file system would have served, with the time at which each was last refused."""
         self._store_path = store_path
         self._positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
         """The volume's position in each of the last seconds."""
@@ -111,17 +112,14 @@ class FileSystem:
         self._unreported: dict[Inode, int] = {}
         """The errors that no descriptor has received yet, and that new descriptors therefore inherit."""
 
-    def fire(self, cut: PowerCutTrigger) -> Outage:
-        return self.lose_power(cut.pid, cut.rng, tear=cut.tear, strict=cut.strict, any_byte=cut.any_byte)
-
-    def lose_power(self, pid: int, rng: Random, *, tear: Tear, strict: bool, any_byte: bool = False) -> Outage:
+    def lose_power(self, cut: PowerCut) -> Outage:
         """Kills the server, discards unsynced data and switches the disk off."""
-        kill_server(pid)
+        kill_server(cut.pid)
         self.faults.off = True
         self.calls.release_all()
         self._handles.clear()
         self._unreported.clear()
-        self.outage = self.volume.lose_power(rng, tear=tear, strict=strict, any_byte=any_byte)
+        self.outage = self.volume.lose_power(cut.rng, tear=cut.tear, strict=cut.strict, any_byte=cut.any_byte)
         self.end_trigger(self.outage)
         return self.outage
 
@@ -150,7 +148,7 @@ class FileSystem:
         return entry + await self.open(self.volume.lookup(folder, name))
 
     async def mknod(self, folder: Inode, mode: int, name: bytes, uid: int, gid: int) -> bytes:
-        _fail_if(stat.S_ISCHR(mode) or stat.S_ISBLK(mode), errno.EPERM)
+        fail_if(stat.S_ISCHR(mode) or stat.S_ISBLK(mode), errno.EPERM)
         return await self._make(folder, name, Node(mode, uid, gid))
 
     async def mkdir(self, folder: Inode, mode: int, name: bytes, uid: int, gid: int) -> bytes:
@@ -218,7 +216,7 @@ class FileSystem:
             self.volume.closed(inode)
 
     async def read(self, inode: Inode, handle: int, offset: int, size: int) -> bytes:
-        _fail_if(self.faults.read_fails or handle not in self._handles, errno.EIO)
+        fail_if(self.faults.read_fails or handle not in self._handles, errno.EIO)
         return b"" if inode == PROBE else self.volume.read(inode, offset, size)
 
     async def write(self, inode: Inode, handle: int, offset: int, origin: int, flags: int, data: bytes) -> bytes:
@@ -227,12 +225,13 @@ class FileSystem:
         elif inode == PROBE:
             self._check_writable(needs_space=True)
         else:
-            _fail_if(handle not in self._handles, errno.EIO)
+            fail_if(handle not in self._handles, errno.EIO)
             await self._before_change(WRITE, inode)
-            _fail_if(self.faults.no_space and self.volume.needs_space(inode, offset, len(data)), errno.ENOSPC)
+            fail_if(self.faults.no_space and self.volume.needs_space(inode, offset, len(data)), errno.ENOSPC)
             self.volume.write(inode, offset, data)
             if flags & WRITE_THROUGH == WRITE_THROUGH:
-                await self.fsync(inode, handle, 0 if flags & os.O_SYNC == os.O_SYNC else fuse.SYNC_DATA_ONLY)
+                syncs_metadata = flags & os.O_SYNC == os.O_SYNC
+                await self.fsync(inode, handle, 0 if syncs_metadata else fuse.SYNC_DATA_ONLY)
         return fuse.WRITTEN.pack(len(data))
 
     async def _write_mapped_pages(self, inode: Inode, handle: int, offset: int, data: bytes) -> None:
@@ -252,7 +251,7 @@ class FileSystem:
                 self._fail_writeback(inode, error)
 
     async def fallocate(self, inode: Inode, handle: int, offset: int, size: int, mode: int) -> None:
-        _fail_if(handle not in self._handles, errno.EIO)
+        fail_if(handle not in self._handles, errno.EIO)
         needs_space = not mode & PUNCH_HOLE and self.volume.needs_space(inode, offset, size)
         extends = not mode & KEEP_SIZE and offset + size > self.volume.node(inode).size
         await self._before_change("truncate" if extends else WRITE, inode, needs_space=needs_space)
@@ -271,7 +270,7 @@ class FileSystem:
     async def setattr(
         self, inode: Inode, fields: int, size: int, seconds: int, nanoseconds: int, mode: int, uid: int, gid: int
     ) -> bytes:
-        _fail_if(self.faults.off, errno.EIO)
+        fail_if(self.faults.off, errno.EIO)
         node = self.volume.node(inode)
         self.volume.touch(node)
         if fields & fuse.SET_SIZE:
@@ -308,7 +307,7 @@ class FileSystem:
     # Unsupported calls
 
     async def setxattr(self, inode: Inode, name: bytes) -> None:
-        _fail_if(name.startswith(b"system."), errno.EOPNOTSUPP)  # `cp -a` tries to set an ACL, and falls back to chmod
+        fail_if(name.startswith(b"system."), errno.EOPNOTSUPP)  # `cp -a` tries to set an ACL, and falls back to chmod
         self._refuse("setxattr")
 
     async def tmpfile(self, folder: Inode) -> None:
@@ -321,10 +320,10 @@ class FileSystem:
     # Durability
 
     async def fsync(self, inode: Inode, handle: int, flags: int) -> None:
-        _fail_if(handle not in self._handles, errno.EIO)
+        fail_if(handle not in self._handles, errno.EIO)
         if inode == PROBE:
             await self._delay_sync(self.faults.sync_s, can_be_held=False)
-            _fail_if(self.faults.sync_fails, errno.EIO)
+            fail_if(self.faults.sync_fails, errno.EIO)
             return
         opened = self._handles[handle]
         if error := await self._attempt_sync(inode):
@@ -334,19 +333,21 @@ class FileSystem:
         if error := opened.error:
             opened.error = None
             self._unreported.pop(inode, None)
-            raise OSError(error, os.strerror(error))
+            raise os_error(error)
 
     async def fsyncdir(self, folder: Inode) -> None:
         if error := await self._attempt_sync(folder):
-            raise OSError(error, os.strerror(error))
+            raise os_error(error)
         self.volume.sync_folder(folder)
 
     async def _attempt_sync(self, inode: Inode) -> int | None:
-        """Takes the time of a sync, and returns the errno with which it fails, if any. Raises OSError without power."""
+        """Waits as long as a sync takes, and returns the errno with which it fails, if any.
+
+        Raises OSError if the power is off."""
         began = time.monotonic()
         error = await self._admit("sync", inode)
         if not error:
-            # PostgreSQL syncs each of its thousand files as it recovers, which takes a real disk no time.
+            # As on a real disk, syncing a clean file takes no time. PostgreSQL syncs a thousand of them as it recovers.
             work_s = self.sync_delay_s if self.sync_delay_s and self.volume.is_dirty(inode) else 0.0
             if delay_s := work_s + self.faults.sync_s:
                 await self._delay_sync(delay_s)
@@ -362,7 +363,11 @@ class FileSystem:
         await sleep(delay_s * self._rng.uniform(*SYNC_JITTER))
         if can_be_held:
             await self.calls.wait_for_turn()
-        _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+        self._check_power_since(outage)
+
+    def _check_power_since(self, last_outage: Outage | None) -> None:
+        """Raises OSError if the power is off, or if it has failed again while a call was waiting."""
+        fail_if(self.faults.off or self.outage is not last_outage, errno.EIO)
 
     def _fail_writeback(self, inode: Inode, error: int) -> None:
         self.volume.fail_sync(inode)
@@ -378,20 +383,20 @@ class FileSystem:
     ) -> None:
         """Raises OSError if a fault prevents a change, and otherwise updates the modification time."""
         if error := await self._admit(call, inode, name):
-            raise OSError(error, os.strerror(error))
+            raise os_error(error)
         self._check_writable(needs_space=needs_space)
         self.volume.node(inode).mtime_ns = time.time_ns()
 
     def _check_writable(self, *, needs_space: bool) -> None:
-        _fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
-        _fail_if(needs_space and self.faults.no_space, errno.ENOSPC)
+        fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
+        fail_if(needs_space and self.faults.no_space, errno.ENOSPC)
 
     async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
         """Records a call and lets triggers act on it. Returns the errno with which it must fail, if any."""
         outage = self.outage
         if self.calls.held is not None:
             await self.calls.wait_for_turn()
-        _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+        self._check_power_since(outage)
         call = describe_call(self.volume, name, self.volume.path(inode, entry))
         self.occurrences.add(call.point)
         if self.trigger is None and not self.calls.is_armed:
@@ -399,7 +404,7 @@ class FileSystem:
         error = await self.calls.admit(call)
         if not error:
             self._advance_trigger(syncing=name == "sync")
-        _fail_if(self.faults.off or self.outage is not outage, errno.EIO)
+        self._check_power_since(outage)
         return error
 
     def _advance_trigger(self, *, syncing: bool) -> None:
@@ -407,14 +412,9 @@ class FileSystem:
         trigger = self.trigger
         if trigger is None or (trigger.tear and not (syncing and self.volume.can_tear())):
             return
-        if trigger.left == 0:
+        if trigger.calls_left == 0:
             try:
-                self.fire(trigger)
-            except ProcessLookupError:  # this error is not for the caller
+                self.lose_power(trigger)
+            except ProcessLookupError:  # the server has already ended, which must not fail the current call
                 self.end_trigger()
-        trigger.left -= 1
-
-
-def _fail_if(fails: bool, number: int) -> None:
-    if fails:
-        raise OSError(number, os.strerror(number))
+        trigger.calls_left -= 1

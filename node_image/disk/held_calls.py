@@ -19,12 +19,13 @@ from .crash_points import Call, Point
 from .event_loop import Event
 
 MAX_HOLD_S: Final = 20.0
-"""A harness that has died never releases its call."""
+"""A held call is released after this time, in case the harness has died."""
 POLL_INTERVAL_S: Final = 0.03
 IDLE_POLL_INTERVAL_S: Final = 0.1
 STALL: Final = "stall"
 ERRORS: Final = {"eio": errno.EIO, "enospc": errno.ENOSPC}
-_BLOCKED_SIGNALS: Final = 1 << signal.SIGKILL - 1 | 1 << signal.SIGSTOP - 1
+_KILL_OR_STOP: Final = (1 << (signal.SIGKILL - 1)) | (1 << (signal.SIGSTOP - 1))
+"""The bits of these two signals in the mask of pending signals that /proc shows."""
 
 
 @dataclass(eq=False, kw_only=True)
@@ -34,8 +35,10 @@ class Watch:
     call: str | None
     path: str | None
     points: list[Point]
+    """If there are any, the call must be at one of them."""
     other_than: set[Point]
     skip: int
+    """The number of matching calls to let pass first."""
     hold: bool
     stop_file: str
     pid_file: str
@@ -113,7 +116,8 @@ class HeldCalls:
 
     async def admit(self, call: Call) -> int | None:
         """Holds or stalls a call for as long as required. Returns the errno with which it must fail, if any."""
-        if self._disturbance is None and (watch := self._fire_watch(call)) is not None and watch.hold:
+        watch = self._fire_watch(call) if self._disturbance is None else None
+        if watch is not None and watch.hold:
             await self._hold(call, watch)
         disturbance, self._disturbance = self._disturbance, None
         if disturbance is None:
@@ -162,9 +166,11 @@ def _is_running(pid_file: str) -> bool:
     except (OSError, ValueError, IndexError):
         return False
     statuses = [status for status in statuses if status]
-    return bool(statuses) and not any(
-        status["State"][0] in "TZ" or int(status["ShdPnd"], 16) & _BLOCKED_SIGNALS for status in statuses
-    )
+    return bool(statuses) and not any(map(_is_killed_or_stopped, statuses))
+
+
+def _is_killed_or_stopped(status: dict[str, str]) -> bool:
+    return status["State"][0] in "TZ" or bool(int(status["ShdPnd"], 16) & _KILL_OR_STOP)
 
 
 def _read_status(task: Path) -> dict[str, str]:

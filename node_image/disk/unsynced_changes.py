@@ -1,4 +1,7 @@
-"""The unsynced changes of one file: how they appear to readers, and what survives a power failure."""
+"""The unsynced changes of one file: how they appear to readers, and what survives a power failure.
+
+A write is *torn* if only a part of it reaches the disk. `survivors` may tear a write by chance, and `torn` always does.
+"""
 
 from __future__ import annotations
 
@@ -59,26 +62,30 @@ Change = Write | Resize | Hole
 
 
 class ChangeIndex:
-    """Finds the changes that a read meets, in a list that only grows. Only reads extend it, so writes do not pay."""
+    """An index by offset over a growing list of changes. Reads update it lazily, so that writes stay cheap."""
 
     def __init__(self) -> None:
         self._indexed = 0
+        """How many changes of the list are in the index."""
         self._writes: dict[int, list[int]] = {}
+        """For each chunk of the file, the list indexes of the writes that touch it."""
         self._others: list[int] = []
+        """The list indexes of truncations and holes, which any read must consider."""
 
     def find(self, changes: Sequence[Change], begin: int, end: int) -> list[Change]:
-        for position in range(self._indexed, len(changes)):
-            if isinstance(change := changes[position], Write):
-                for unit in _units(change.offset, change.end):
-                    self._writes.setdefault(unit, []).append(position)
+        """Returns the changes that may affect a range of bytes, in order."""
+        for index, change in enumerate(changes[self._indexed :], self._indexed):
+            if isinstance(change, Write):
+                for chunk in _chunks(change.offset, change.end):
+                    self._writes.setdefault(chunk, []).append(index)
             else:
-                self._others.append(position)
+                self._others.append(index)
         self._indexed = len(changes)
-        positions = {position for unit in _units(begin, end) for position in self._writes.get(unit, ())}
-        return [changes[position] for position in sorted(positions.union(self._others))]
+        indexes = {index for chunk in _chunks(begin, end) for index in self._writes.get(chunk, ())}
+        return [changes[index] for index in sorted(indexes.union(self._others))]
 
 
-def _units(begin: int, end: int) -> range:
+def _chunks(begin: int, end: int) -> range:
     return range(begin // INDEX_UNIT_BYTES, (end - 1) // INDEX_UNIT_BYTES + 1)
 
 
@@ -145,9 +152,10 @@ def survivors(changes: Sequence[Change], size: int, rng: Random, *, any_byte: bo
     if not size and rng.random() < EMPTY_FILE_PROBABILITY:
         return []
     kept = list(changes[: rng.randint(0, len(changes))])
-    points = _tear_points_of_all(changes, size, any_byte)[len(kept)] if len(kept) < len(changes) else None
-    if points and rng.random() < TORN_WRITE_PROBABILITY:
-        kept.append(points.part(rng))
+    if len(kept) < len(changes) and isinstance(first_lost := changes[len(kept)], Write):
+        lengths = _tear_lengths(first_lost, size_after(size, kept), any_byte)
+        if lengths and rng.random() < TORN_WRITE_PROBABILITY:
+            kept.append(lengths.cut(first_lost, rng))
     if rng.random() >= SECTOR_LOSS_PROBABILITY:
         return kept
     return _without_some_sectors(kept, size, rng)
@@ -159,62 +167,61 @@ def torn(
     """Returns the changes before the last tearable write, followed by part of that write. Requires `can_tear`.
 
     The write either ends early, or has its full length without one sector, which a check of lengths cannot detect.
-    A short append cannot end early, so it always lacks a sector."""
-    tearable = _tear_points_of_all(changes, size, any_byte=True)
-    number = max(position for position, points in enumerate(tearable) if points)
-    points = _tear_points_of_all(changes, size, any_byte)[number]
-    assert points is not None
-    if tear != "sector" and rng.random() >= GAP_PROBABILITY and points:
-        return [*changes[:number], points.part(rng)]
-    pieces = [piece for _, piece in split(points.write)]
+    An append within one page cannot end early, so it always lacks a sector."""
+    index, write = _tearable_writes(changes, size)[-1]
+    earlier = changes[:index]
+    lengths = _tear_lengths(write, size_after(size, earlier), any_byte)
+    if tear != "sector" and rng.random() >= GAP_PROBABILITY and lengths:
+        return [*earlier, lengths.cut(write, rng)]
+    pieces = [piece for _, piece in split(write)]
     del pieces[rng.randrange(len(pieces))]
-    return [*changes[:number], Resize(size_after(size, changes[: number + 1]), points.write.at), *pieces]
+    return [*earlier, Resize(size_after(size, [*earlier, write]), write.at), *pieces]
 
 
 def can_tear(changes: Sequence[Change], size: int) -> bool:
-    return any(_tear_points_of_all(changes, size, any_byte=True))
+    return bool(_tearable_writes(changes, size))
+
+
+def _tearable_writes(changes: Sequence[Change], size: int) -> list[tuple[int, Write]]:
+    """Returns the writes that can be torn, with their indexes. `size` is the file's size before the changes."""
+    tearable = []
+    for index, change in enumerate(changes):
+        if isinstance(change, Write) and _tear_lengths(change, size, any_byte=True):
+            tearable.append((index, change))
+        size = size_after(size, [change])
+    return tearable
 
 
 @dataclass(frozen=True, slots=True)
-class _TearPoints:
-    """The lengths to which a write can be torn.
+class _TearLengths:
+    """The lengths to which a write can be torn. It is false if there are none."""
 
-    Existing content is overwritten in whole sectors. The stored size of a growing file moves to the end of a page
-    or of a write: see ext4's `mpage_map_and_submit_extent` and XFS's `xfs_new_eof`. POSIX allows any size.
-    """
-
-    write: Write
-    sectors: range
-    """Lengths that end at a sector boundary within existing content."""
-    grown: Sequence[int]
-    """Lengths that end within newly appended content."""
+    in_old_content: range
+    in_new_content: Sequence[int]
 
     def __bool__(self) -> bool:
-        return bool(self.sectors or self.grown)
+        return bool(self.in_old_content or self.in_new_content)
 
-    def part(self, rng: Random) -> Write:
-        choice = rng.randrange(len(self.sectors) + len(self.grown))
-        kept = self.sectors[choice] if choice < len(self.sectors) else self.grown[choice - len(self.sectors)]
-        return Write(self.write.offset, self.write.data[:kept], self.write.at)
-
-
-def _tear_points_of_all(changes: Sequence[Change], size: int, any_byte: bool) -> list[_TearPoints | None]:
-    """Returns each change's tear points, or None if it is no write. `size` is the file's size before the changes."""
-    all_points: list[_TearPoints | None] = []
-    for change in changes:
-        all_points.append(_tear_points(change, size, any_byte) if isinstance(change, Write) else None)
-        size = size_after(size, [change])
-    return all_points
+    def cut(self, write: Write, rng: Random) -> Write:
+        """Returns the write, cut to a random one of these lengths."""
+        old, new = self.in_old_content, self.in_new_content
+        choice = rng.randrange(len(old) + len(new))
+        length = old[choice] if choice < len(old) else new[choice - len(old)]
+        return Write(write.offset, write.data[:length], write.at)
 
 
-def _tear_points(write: Write, size: int, any_byte: bool) -> _TearPoints:
+def _tear_lengths(write: Write, size: int, any_byte: bool) -> _TearLengths:
+    """Returns where a write to a file of `size` bytes can be torn.
+
+    Existing content is overwritten in whole sectors. The stored size of a growing file moves to the end of a page
+    or of a write: see ext4's `mpage_map_and_submit_extent` and XFS's `xfs_new_eof`. POSIX allows any size."""
     overwritten = min(max(size - write.offset, 0), len(write.data))
     sectors = range(SECTOR_BYTES - write.offset % SECTOR_BYTES, overwritten, SECTOR_BYTES)
     if any_byte:
-        return _TearPoints(write, sectors, range(max(overwritten, 1), len(write.data)))
-    old_size = [overwritten] if 0 < overwritten < len(write.data) else []
+        return _TearLengths(sectors, range(max(overwritten, 1), len(write.data)))
+    at_old_end = [overwritten] if 0 < overwritten < len(write.data) else []
     pages = range(PAGE_BYTES - write.offset % PAGE_BYTES, len(write.data), PAGE_BYTES)
-    return _TearPoints(write, sectors, [*old_size, *(length for length in pages if length > overwritten)])
+    return _TearLengths(sectors, [*at_old_end, *(length for length in pages if length > overwritten)])
 
 
 def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
@@ -224,7 +231,7 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
     versions.
     """
     write_counts = Counter(sector for change in changes if isinstance(change, Write) for sector, _ in split(change))
-    kept = {
+    writes_to_keep = {
         sector: rng.randrange(count) if rng.random() < PER_SECTOR_LOSS_PROBABILITY else count
         for sector, count in write_counts.items()
     }
@@ -236,8 +243,8 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
             continue
         surviving.append(Resize(size, change.at))
         for sector, piece in split(change):
-            kept[sector] -= 1
-            if kept[sector] >= 0:
+            if writes_to_keep[sector]:
+                writes_to_keep[sector] -= 1
                 surviving.append(piece)
     return surviving
 

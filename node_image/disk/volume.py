@@ -2,9 +2,9 @@
 
 It does no I/O except through its store. Errors are OSErrors with the errno that the kernel would return.
 
-Every change gets the next position in one order, which stands for the journal of ext4 or XFS. Those commit their whole
-journal whenever a sync has to store metadata, so `_committed` records how far they would have got. Only a power failure
-asks whether to respect that, and a strict one does not.
+All changes are numbered in one sequence, which models the journal of ext4 or XFS. A change's number is its *position*.
+Those file systems commit their whole journal whenever a sync has to store metadata, such as a new file size. A power
+failure therefore keeps all metadata up to the last committed position, unless it is strict (see the package docstring).
 """
 
 from __future__ import annotations
@@ -62,9 +62,11 @@ class Node:
     changes: list[Change] = field(default_factory=list)
     """The changes since the last sync or write-back."""
     index: ChangeIndex | None = None
+    """An index of `changes`, which the first read creates."""
     dirty_bytes: int = 0
     """The memory that the changes take."""
     stored_size: int = 0
+    """The durable size."""
     stored: Extents = field(default_factory=Extents)
     """The blocks that have durable data. The first write to any other changes the file's metadata."""
     changed_at: int = 0
@@ -137,12 +139,14 @@ class Volume:
         self.store = store
         self._names = Namespace()
         self._nodes: dict[Inode, Node] = {ROOT: Node(stat.S_IFDIR | 0o755)}
-        self._last: Inode = ROOT
+        self._last_inode: Inode = ROOT
         self._risks: dict[Inode, str] = {}
-        """A risk is "new data" if the unsynced changes began with an empty file, or "truncation" if they shrank it."""
+        """The files whose whole content a power failure may lose. The value is "new data" if the unsynced changes began
+        with an empty file, or "truncation" if they shrank it."""
         self.position = 0
         """The position of the latest change."""
         self._committed = 0
+        """The position up to which ext4 or XFS would have committed their journal."""
         self._dirty: dict[Inode, int] = {}
         """The position of each file's first unsynced change, in that order."""
         self._dirty_bytes = 0
@@ -155,7 +159,7 @@ class Volume:
         """Returns the file or directory with the given inode. Raises OSError (ESTALE) if it no longer exists."""
         node = self._nodes.get(inode)
         if node is None:
-            raise _error(errno.ESTALE)
+            raise os_error(errno.ESTALE)
         return node
 
     def lookup(self, folder: Inode, name: bytes) -> Inode:
@@ -163,7 +167,7 @@ class Volume:
             return folder if name == b"." else self._parent(folder)
         inode = self._names.current.get((folder, name))
         if inode is None:
-            raise _error(errno.ENOENT)
+            raise os_error(errno.ENOENT)
         return inode
 
     def entries(self, folder: Inode) -> list[tuple[bytes, Inode]]:
@@ -178,29 +182,25 @@ class Volume:
     def create(self, folder: Inode, name: bytes, node: Node) -> Inode:
         """Creates a file or directory."""
         self._check_free(folder, name)
-        self._last += 1
-        self._nodes[self._last] = node
-        self._change_names(((folder, name), self._last))
+        self._last_inode += 1
+        self._nodes[self._last_inode] = node
+        self._change_names(((folder, name), self._last_inode))
         node.allocated_at = node.changed_at
-        return self._last
+        return self._last_inode
 
     def link(self, inode: Inode, folder: Inode, name: bytes) -> None:
         self._check_free(folder, name)
-        if self.node(inode).is_folder:
-            raise _error(errno.EPERM)
+        fail_if(self.node(inode).is_folder, errno.EPERM)
         self._change_names(((folder, name), inode))
 
     def unlink(self, folder: Inode, name: bytes) -> None:
-        if self.node(self.lookup(folder, name)).is_folder:
-            raise _error(errno.EISDIR)
+        fail_if(self.node(self.lookup(folder, name)).is_folder, errno.EISDIR)
         self._change_names(((folder, name), None))
 
     def rmdir(self, folder: Inode, name: bytes) -> None:
         inode = self.lookup(folder, name)
-        if not self.node(inode).is_folder:
-            raise _error(errno.ENOTDIR)
-        if self._names.entries(inode):
-            raise _error(errno.ENOTEMPTY)
+        fail_if(not self.node(inode).is_folder, errno.ENOTDIR)
+        fail_if(bool(self._names.entries(inode)), errno.ENOTEMPTY)
         self._change_names(((folder, name), None))
 
     def rename(self, folder: Inode, name: bytes, to_folder: Inode, to_name: bytes) -> None:
@@ -219,9 +219,11 @@ class Volume:
         self._change_names((first, self.lookup(*second)), (second, self.lookup(*first)))
 
     def _change_names(self, *names: tuple[Name, Inode | None]) -> None:
+        """Points each name at its inode, or removes it if that is None, in one atomic step."""
         self.position += 1
-        for name, inode in names:
-            for touched in (name[0], self._names.current.get(name), inode):
+        for (folder, name), new_inode in names:
+            old_inode = self._names.current.get((folder, name))
+            for touched in (folder, old_inode, new_inode):
                 if touched is not None:
                     self._nodes[touched].changed_at = self.position
         self._names.change(Step(names, self.position))
@@ -235,16 +237,12 @@ class Volume:
         return self.position
 
     def _check_free(self, folder: Inode, name: bytes) -> None:
-        if not self.node(folder).is_folder:
-            raise _error(errno.ENOTDIR)
-        if (folder, name) in self._names.current:
-            raise _error(errno.EEXIST)
+        fail_if(not self.node(folder).is_folder, errno.ENOTDIR)
+        fail_if((folder, name) in self._names.current, errno.EEXIST)
 
     def _check_replaceable(self, node: Node, target: Inode) -> None:
-        if self.node(target).is_folder != node.is_folder:
-            raise _error(errno.EISDIR if self.node(target).is_folder else errno.ENOTDIR)
-        if self._names.entries(target):
-            raise _error(errno.ENOTEMPTY)
+        fail_if(self.node(target).is_folder != node.is_folder, errno.ENOTDIR if node.is_folder else errno.EISDIR)
+        fail_if(bool(self._names.entries(target)), errno.ENOTEMPTY)
 
     def _parent(self, folder: Inode) -> Inode:
         return next((parent for parent, _ in self._names.links.get(folder, ())), ROOT)
@@ -299,6 +297,7 @@ class Volume:
             self._change(inode, node, Hole(offset, end, self.touch(node)), node.size)
 
     def _change(self, inode: Inode, node: Node, change: Change, size: int, data_bytes: int = 0) -> None:
+        """Records an unsynced change, after which the file has this size."""
         if size and not node.size and not node.changes:
             self._risks[inode] = "new data"
         if size < node.size:
@@ -329,11 +328,13 @@ class Volume:
         self._sync_names(self._names.steps_to_sync(folder))
 
     def write_back(self, until: int) -> None:
-        """Stores the files that have been unsynced since a position, and commits the journal that far."""
+        """Stores the files whose first unsynced change is at or before a position, and commits the journal that far."""
         for inode in [inode for inode, since in self._dirty.items() if since <= until]:
             self._flush(inode)
         self._committed = max(self._committed, until)
-        if sum(node.size for inode, node in self._nodes.items() if inode not in self._names.links) > MAX_REMOVED_BYTES:
+        # A removed file takes space for as long as a power failure can bring it back.
+        removed_bytes = sum(node.size for inode, node in self._nodes.items() if inode not in self._names.links)
+        if removed_bytes > MAX_REMOVED_BYTES:
             self._sync_names(self._names.steps_until(self._committed))
 
     def _sync_names(self, steps: int) -> None:
@@ -400,55 +401,54 @@ class Volume:
     def lose_power(self, rng: Random, *, tear: Tear = False, strict: bool = False, any_byte: bool = False) -> Outage:
         """Discards a random part of what is unsynced. With `tear`, each file's last write is torn where possible.
 
-        Unless it is `strict`, metadata survives in the order of the journal: whatever change of a size, a block or a
-        name survives, so do all changes of names, truncations and holes before it. With `strict` or `any_byte`, an
-        append may end anywhere."""
+        With `strict` or `any_byte`, an append may be cut at any byte rather than at a page boundary."""
         paths = self.paths()
         unsynced = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
         kept = {inode: _choose_survivors(node, rng, tear, strict or any_byte) for inode, node in unsynced.items()}
-        with_zeros = {inode for inode, node in unsynced.items() if _leaves_zeros(node, kept[inode])}
+        losses: list[Loss] = []
         layout_changes: list[Change] = []
         for inode, node in unsynced.items():
+            losses.append(_describe_loss(paths.get(inode, f"inode {inode}"), node, kept[inode]))
             layout_changes += self._store(inode, node, kept[inode])
 
-        kept_steps, horizon = self._choose_journal_prefix(rng, layout_changes, strict=strict)
-        losses = [
-            self._lose(inode, node, paths.get(inode, f"inode {inode}"), kept[inode], horizon, inode in with_zeros)
-            for inode, node in unsynced.items()
-        ]
+        kept_steps, journal_end = self._choose_journal_prefix(rng, layout_changes, strict=strict)
+        for inode, node in unsynced.items():
+            self._discard_changes(inode, node, kept[inode], journal_end)
         lost_steps = self._names.lose_power(kept_steps)
+        outage = Outage(
+            files=[loss for loss in losses if loss.lost_bytes or loss.kept_bytes],
+            names=[_describe(step, paths) for step in lost_steps],
+            only_under_posix=[_describe(step, paths) for step in lost_steps if step.at <= self._committed],
+        )
+
         self._paths.clear()
-        only_under_posix = [_describe(step, paths) for step in lost_steps if step.at <= self._committed]
         self._committed = self.position
         for node in self._nodes.values():
             node.opened = 0
         self.collect_garbage()
-        losses = [loss for loss in losses if loss.lost_bytes or loss.kept_bytes]
-        return Outage(losses, [_describe(step, paths) for step in lost_steps], only_under_posix)
+        return outage
 
     def _choose_journal_prefix(self, rng: Random, layout_changes: Sequence[Change], *, strict: bool) -> tuple[int, int]:
-        """Returns how many changes of names survive, and the horizon: the position up to which the journal survives."""
+        """Returns how many changes of names survive, and the position up to which all metadata survives.
+
+        Metadata reaches the disk in order, so the prefix includes every surviving change of a size or a block."""
         journal = self._names.journal
-        if strict:  # nothing is ordered
+        if strict:  # POSIX guarantees no such order
             return rng.randint(0, len(journal)), 0
         committed = max([self._committed, *(change.at for change in layout_changes)])
         kept_steps = rng.randint(self._names.steps_until(committed), len(journal))
         return kept_steps, max([committed, *(step.at for step in journal[:kept_steps])])
 
-    def _lose(
-        self, inode: Inode, node: Node, path: str, surviving: Sequence[Change], horizon: int, left_zeros: bool
-    ) -> Loss:
-        """Discards a file's other changes, except the truncations and holes that the journal has up to `horizon`."""
+    def _discard_changes(self, inode: Inode, node: Node, surviving: Sequence[Change], journal_end: int) -> None:
+        """Discards the changes after the `surviving` ones, except truncations and holes up to `journal_end`."""
         last = max((change.at for change in surviving), default=0)
-        journaled = [each for each in node.changes if last < each.at <= horizon and not isinstance(each, Write)]
+        journaled = [each for each in node.changes if last < each.at <= journal_end and not isinstance(each, Write)]
         self._store(inode, node, journaled)
-        written, kept = written_bytes([*node.changes, *node.cached_only.values()]), written_bytes(surviving)
         node.cached_only.clear()
         self._forget_changes(inode, node)
         node.size, node.settled = node.stored_size, 0
         for begin, end in node.stored:  # a truncation may have been undone
             node.allocated.add(begin, end)
-        return Loss(path, written - kept, kept, left_zeros)
 
     # Inspection and cleanup
 
@@ -470,8 +470,6 @@ class Volume:
 
     def at_risk(self) -> list[Unsynced]:
         """Describes the files whose whole content a power failure may lose, or else the last unsynced name."""
-        if not self._risks and not self._names.journal:
-            return []
         risks = [Unsynced(risk, self.path(inode)) for inode, risk in self._risks.items() if inode in self._names.links]
         if risks or not self._names.journal:
             return risks
@@ -530,8 +528,7 @@ class Volume:
 
 
 def _check_size(size: int) -> None:
-    if size > MAX_FILE_BYTES:
-        raise _error(errno.EFBIG)
+    fail_if(size > MAX_FILE_BYTES, errno.EFBIG)
 
 
 def _choose_survivors(node: Node, rng: Random, tear: Tear, any_byte: bool) -> list[Change]:
@@ -540,14 +537,18 @@ def _choose_survivors(node: Node, rng: Random, tear: Tear, any_byte: bool) -> li
     return survivors(node.changes, node.stored_size, rng, any_byte=any_byte)
 
 
-def _leaves_zeros(node: Node, surviving: Sequence[Change]) -> bool:
-    """Returns True if the surviving changes leave a hole that the file would not have with all of its changes."""
-    return has_unwritten_bytes(node.stored_size, surviving) and not has_unwritten_bytes(node.stored_size, node.changes)
+def _describe_loss(path: str, node: Node, surviving: Sequence[Change]) -> Loss:
+    """Summarizes what a file loses. The `surviving` changes must not have been stored yet."""
+    all_bytes, kept_bytes = written_bytes([*node.changes, *node.cached_only.values()]), written_bytes(surviving)
+    is_sparse_anyway = has_unwritten_bytes(node.stored_size, node.changes)
+    left_zeros = has_unwritten_bytes(node.stored_size, surviving) and not is_sparse_anyway
+    return Loss(path, all_bytes - kept_bytes, kept_bytes, left_zeros)
 
 
 def _describe(step: Step, paths: dict[Inode, str]) -> Unsynced:
-    gone = [_name(name, paths) for name, inode in step.names if inode is None]
-    new = [_name(name, paths) for name, inode in step.names if inode is not None]
+    """Describes a change of names. `paths` has the paths of their directories."""
+    gone = [_full_path(name, paths) for name, inode in step.names if inode is None]
+    new = [_full_path(name, paths) for name, inode in step.names if inode is not None]
     if len(new) > 1:
         return Unsynced("exchanging", new[1], new[0])
     if gone and new:
@@ -555,11 +556,16 @@ def _describe(step: Step, paths: dict[Inode, str]) -> Unsynced:
     return Unsynced("removing", gone[0]) if gone else Unsynced("creating", new[0])
 
 
-def _name(name: tuple[Inode, bytes], paths: dict[Inode, str]) -> str:
+def _full_path(name: Name, paths: dict[Inode, str]) -> str:
     folder, last = name
     prefix = f"{paths.get(folder, folder)}/" if folder != ROOT else ""
     return prefix + last.decode(errors="replace")
 
 
-def _error(number: int) -> OSError:
+def os_error(number: int) -> OSError:
     return OSError(number, os.strerror(number))
+
+
+def fail_if(fails: bool, number: int) -> None:
+    if fails:
+        raise os_error(number)

@@ -208,7 +208,7 @@ def test_calls_that_wait_during_a_power_failure_fail(disk, is_restored):
     calls = [disk.sync()]
     disk.watch()
     calls += [disk.call("mknod", ROOT, FILE, name, 0, 0) for name in (b"a", b"b")]
-    disk.files.lose_power(SERVER, disk.files._rng, tear=False, strict=False)
+    disk.files.lose_power(filesystem.PowerCut(SERVER, disk.files._rng))
     disk.files.faults.off = not is_restored
     disk.wait(2)
     assert [each.result for each in calls] == ["EIO"] * 3
