@@ -7,7 +7,6 @@ from enum import IntEnum, StrEnum
 from typing import NewType
 
 NodeId = str
-Term = NewType("Term", int)
 Index = NewType("Index", int)
 
 
