@@ -128,30 +128,19 @@ _CYCLES: Final[Mapping[str, tuple[str, ...]]] = {
 PROCESS: Final = "-process"
 REALTIME: Final = "-realtime"
 
-
-def _implications() -> dict[str, tuple[str, ...]]:
-    """Builds IMPLIES. Each cycle is a special case of its -process variant, and that of its -realtime variant."""
-    table = {
-        f"{kind}{form}": tuple(f"{each}{form}" for each in more) for form in FORMS for kind, more in _CYCLES.items()
-    }
-    for weaker, stronger in (("", PROCESS), (PROCESS, REALTIME)):
-        for kind in _CYCLES:
-            table[f"{kind}{weaker}"] += (f"{kind}{stronger}",)
-    return table | _OTHERS | {"G1c": (*table["G1c"], "G1")}
-
-
 FORMS: Final = ("", PROCESS, REALTIME)
+"""The suffixes of a cycle that uses only data dependencies, also process order, and also real-time order."""
 _OTHERS: Final[dict[str, tuple[str, ...]]] = {
     "G1": (),
     "G1a": ("G1",),
     "G1b": ("G1",),
-    "incompatible-order": ("G1a",),
+    "incompatible-order": ("G1a",),  # it exposes a version that was never installed
     "dirty-update": ("G1a",),
-    "future-read": ("G1c",),
+    "future-read": ("G1c",),  # a cycle of one transaction
     "lost-update": ("G2-item",),
     "internal": (),
     "duplicate-elements": (),
-    "cyclic-versions": ("G1c",),
+    "cyclic-versions": ("G1c",),  # they imply a cycle of wr edges
     "garbage-read": (),
     "non-monotonic-view": ("G-single",),
     "fractured-read": ("G-single",),
@@ -160,9 +149,21 @@ _OTHERS: Final[dict[str, tuple[str, ...]]] = {
     "fractured-read-process": ("G-single-process",),
     "causality-violation-process": ("G-single-process",),
 }
-"""An incompatible order exposes a version that was never installed. A future read is a cycle of one transaction, and
-cyclic versions imply a cycle of wr edges.
-"""
+
+
+def _implications() -> dict[str, tuple[str, ...]]:
+    """Builds IMPLIES. Each cycle is a special case of its -process variant, and that of its -realtime variant."""
+    table: dict[str, tuple[str, ...]] = {}
+    for form in FORMS:
+        for kind, more_general in _CYCLES.items():
+            table[kind + form] = tuple(each + form for each in more_general)
+    for kind in _CYCLES:
+        table[kind] += (kind + PROCESS,)
+        table[kind + PROCESS] += (kind + REALTIME,)
+    table["G1c"] += ("G1",)
+    return table | _OTHERS
+
+
 IMPLIES: Final[Mapping[str, tuple[str, ...]]] = _implications()
 """Maps each anomaly to the more general anomalies of which it is a special case."""
 
@@ -223,6 +224,7 @@ def not_ruled_out(anomalies: Iterable[str]) -> set[str]:
 
 
 def _reach(begin: Iterable[str], table: Mapping[str, tuple[str, ...]]) -> set[str]:
+    """Returns the names in `begin`, and all that can be reached from them through the table."""
     seen: set[str] = set()
     waiting = list(begin)
     while waiting:

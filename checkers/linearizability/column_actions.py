@@ -1,4 +1,10 @@
-"""A vectorised implementation of actions.py, which remains the reference and the fallback for appends."""
+"""Converts a register's operations to actions, as actions.py does, but with numpy arrays instead of objects.
+
+actions.py explains the actions. It remains the reference in the tests, and the fallback for appends.
+
+`action_columns` is the entry point. It replaces each value by a code. A history of integers and nulls is converted
+without creating Python objects (`_IntegerReader`, `IntegerCodes`). Any other takes the slower `_GenericReader`.
+"""
 
 from __future__ import annotations
 
@@ -41,13 +47,8 @@ _SPARSE: Final = 8
 """If the largest value is more than this many times their count, they are numbered in sorted order instead."""
 
 
-# Assigns dense codes to integer and null values, without creating Python objects.
-#
-# `Interner` (operations/event_columns.py) numbers values of all kinds, and is the reference for this in the tests.
-
-
 class IntegerCodes:
-    """Maps integer values to codes starting at 0, the code of the initial value."""
+    """Assigns dense codes to integers and null. It has the interface of `Interner`, but creates no Python objects."""
 
     def __init__(self, initial: Hashable, columns: Sequence[Column]) -> None:
         """Indexes all values in `columns`, where NONE marks a missing value."""
@@ -76,8 +77,10 @@ class IntegerCodes:
         return [number for value in values if (number := self._number(value)) is not None]
 
     def _number(self, value: Hashable) -> int | None:
-        if value == self._initial or value is None:
-            return 0 if value == self._initial else 1
+        if value == self._initial:
+            return INITIAL
+        if value is None:
+            return 1
         if not isinstance(value, int) or value < 0:
             return None
         if self._sorted is None:
@@ -130,10 +133,10 @@ class ActionColumns:
     def prefix(self, end: int) -> ActionColumns:
         """Returns the prefix up to event `end`, in which operations still open are indeterminate."""
         open_then = self.certain & (self.returned > end)
-        silent = open_then & ((self.kind == READ) | (self.kind == IMPOSSIBLE))
+        proves_nothing = open_then & ((self.kind == READ) | (self.kind == IMPOSSIBLE))
         returned = np.where(open_then, PENDING, self.returned)
         weaker = replace(self, returned=returned, certain=self.certain & ~open_then)
-        return weaker.take(np.flatnonzero((self.invoked <= end) & ~silent))
+        return weaker.take(np.flatnonzero((self.invoked <= end) & ~proves_nothing))
 
 
 def action_columns(operations: Operations, initial: Value) -> ActionColumns | None:
@@ -231,12 +234,14 @@ class _ColumnBuilder:
         expected, new = self._reader.pairs(rows)
         ok = self._ok[rows]
         same = expected == new
+        # A cas that leaves the value as it was is a read if it succeeded, and otherwise proves nothing.
         self._kind[rows] = np.where(same, np.where(ok, READ, _IRRELEVANT), CAS)
         self._value[rows] = new
         self._expected[rows] = np.where(same, NONE, expected)
         self._mismatches(rows[ok], expected[ok])
 
     def _mismatches(self, rows: Column, expected: Column) -> None:
+        """Turns each cas that did not match into a read of the value that it saw, which cannot be the expected one."""
         mismatch, actual = self._reader.actuals(rows)
         rows = rows[mismatch]
         self._kind[rows] = np.where(actual == expected[mismatch], IMPOSSIBLE, READ)

@@ -1,6 +1,8 @@
 """Decides linearizability of a counter, also when many additions are indeterminate.
 
-This is the frontier search of search.py, with three rules that hold because additions commute:
+Like search.py, it sweeps over the returns of the history and keeps a *frontier*: the configurations that the counter
+can be in at that point. An action is *certain* if it completed, and *open* between its invocation and its return.
+Because additions commute, three rules keep the frontier small:
 
 - An addition waits until it returns or a read needs it. A step is therefore a read together with the additions that
   make up the difference to its value.
@@ -13,10 +15,13 @@ more and more of them. The first sweeps keep few configurations and can only fin
 
 from __future__ import annotations
 
+from bisect import insort
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import accumulate, islice
 from typing import Final, NamedTuple, TypeAlias, cast
+
+import msgspec
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome, Violation
@@ -27,7 +32,7 @@ NO_LIMIT: Final = 1 << 62
 CHECK_INTERVAL: Final = 2048
 """The number of steps between checks of the time limit."""
 STEPS_PER_EVENT: Final = 256
-"""The number of steps per event and unit of width."""
+"""A sweep may take this many steps per return, multiplied by its `Effort.width`."""
 MAX_COMPARED: Final = 64
 """The maximum number of dominance tests per configuration. Skipping the rest is safe."""
 MAX_REWIND: Final = 64
@@ -35,6 +40,8 @@ MAX_REWIND: Final = 64
 
 
 class Effort(NamedTuple):
+    """The limits of one sweep."""
+
     width: int
     """The maximum number of configurations."""
     variants: int
@@ -48,9 +55,18 @@ EFFORTS: Final = (Effort(32, 1, 0), Effort(128, 4, 1), Effort(1024, 32, 3), EXAC
 
 Amounts: TypeAlias = tuple[int, ...]
 """A multiset of amounts, sorted."""
-Path: TypeAlias = "tuple[Path, int, int, Amounts, Action] | None"
-"""A linked list of steps, latest first: the event's position, the open and the indeterminate additions that were
-taken, and the action that followed them."""
+
+
+class Step(msgspec.Struct, gc=False):
+    """One link in the list of a configuration's choices: some additions, and the action that follows them."""
+
+    previous: Step | None
+    position: int
+    """The position of the return at which the step was taken."""
+    action: Action
+    open_adds: int = 0
+    """The bit set of the open additions."""
+    indeterminate: Amounts = ()
 
 
 class Configuration(NamedTuple):
@@ -61,8 +77,14 @@ class Configuration(NamedTuple):
     """The number of indeterminate additions used, for each of `_Timeline.amounts`."""
     cost: int
     """The sum of `used`."""
-    path: Path
+    path: Step | None
     start: int
+    """The counter's initial value."""
+
+    @property
+    def state(self) -> tuple[int, int, tuple[int, ...]]:
+        """The fields that decide what can happen next."""
+        return self.value, self.done, self.used
 
 
 class _Return(NamedTuple):
@@ -70,6 +92,7 @@ class _Return(NamedTuple):
 
     action: Action
     bit: int
+    """The bit that stands for the action while it is open."""
     adds: Sequence[tuple[int, Action]]
     """The other open certain additions with their bits, in order of return."""
     reads: Sequence[tuple[int, Action]]
@@ -112,44 +135,46 @@ class _Timeline:
         events += [(action.returned, action) for action in certain]
         events.sort(key=lambda event: event[0])
         supply = (0,) * len(self.amounts)
-        open_: list[tuple[int, Action]] = []
-        first: dict[int, int] = {}
-        taken = returned = 0
+        open_actions: list[tuple[int, Action]] = []  # with their bits, in order of return
+        first_return: dict[int, int] = {}  # by the index of an open action's invocation
+        bits_in_use = position = 0
         for index, action in events:
             if not action.certain:
                 supply = self.plus(supply, (_amount(action),))
             elif index == action.invoked:
-                bit = ~taken & (taken + 1)
-                taken |= bit
-                open_ = sorted([*open_, (bit, action)], key=lambda each: each[1].returned)
-                first[index] = returned
+                lowest_free_bit = ~bits_in_use & (bits_in_use + 1)
+                bits_in_use |= lowest_free_bit
+                insort(open_actions, (lowest_free_bit, action), key=lambda entry: entry[1].returned)
+                first_return[index] = position
             else:
-                bit = open_[0][0]
-                adds = [each for each in open_[1:] if each[1].call.f == "add"]
-                reads = [each for each in open_ if each[1].call.f == "read"]
-                yield _Return(action, bit, adds, reads, supply, first.pop(action.invoked))
-                taken, open_, returned = taken & ~bit, open_[1:], returned + 1
+                reads = [(bit, other) for bit, other in open_actions if other.call.f == "read"]
+                own_bit, _ = open_actions.pop(0)
+                adds = [(bit, other) for bit, other in open_actions if other.call.f == "add"]
+                yield _Return(action, own_bit, adds, reads, supply, first_return.pop(action.invoked))
+                bits_in_use &= ~own_bit
+                position += 1
 
     def plus(self, counts: tuple[int, ...], amounts: Amounts) -> tuple[int, ...]:
+        """Adds a multiset of amounts to a tuple that has a count for each of `self.amounts`."""
         more = list(counts)
         for amount in amounts:
             more[self.position[amount]] += 1
         return tuple(more)
 
-    def unfold(self, path: Path) -> list[Action]:
+    def unfold(self, path: Step | None) -> list[Action]:
         """Converts a path to a linearization, using the indeterminate additions in order of invocation."""
         steps = []
         while path is not None:
             steps.append(path)
-            path = path[0]
+            path = path.previous
         unused: dict[int, list[Action]] = {}
         for add in reversed(self._indeterminate):
             unused.setdefault(_amount(add), []).append(add)
         order: list[Action] = []
-        for _, at, bits, amounts, action in reversed(steps):
-            order += [add for bit, add in self.returns[at].adds if bit & bits]
-            order += [unused[amount].pop() for amount in amounts]
-            order.append(action)
+        for step in reversed(steps):
+            order += [add for bit, add in self.returns[step.position].adds if bit & step.open_adds]
+            order += [unused[amount].pop() for amount in step.indeterminate]
+            order.append(step.action)
         return order
 
 
@@ -166,7 +191,9 @@ class _Sweep:
         self._budget = budget
         self._steps = 0
         self._last_step = 0
+        """The value of `_steps` at which the current return has used up its share."""
         self._subsets: dict[int, dict[int, list[int]]] = {}
+        """The results of `_subsets_by_sum` for the current return, by the bit set of the additions."""
 
     def run(self) -> Action | None:
         """Returns the action whose return blocks the sweep, if any."""
@@ -199,79 +226,82 @@ class _Sweep:
         self._last_step = self._steps + self._effort.width * STEPS_PER_EVENT
         after = []
         todo = [each for each in self.frontiers[-1] if each.cost <= limit]
-        seen = {each[:3] for each in todo}
+        seen = {each.state for each in todo}
         for current in todo:
             value, done, used, cost, path, start = current
             if done & event.bit:
                 after.append(Configuration(value, done ^ event.bit, used, cost, path, start))
                 continue
             if event.action.call.f == "add":
-                step = (path, at, 0, (), event.action)
+                step = Step(path, at, event.action)
                 after.append(Configuration(value + _amount(event.action), done, used, cost, step, start))
             for successor in self._reads(current, at, limit - cost):
-                if successor[:3] not in seen:
-                    seen.add(successor[:3])
+                if (state := successor.state) not in seen:
+                    seen.add(state)
                     todo.append(successor)
         if after:
             self.frontiers.append(self._narrow(after, event))
         return bool(after)
 
     def _reads(self, current: Configuration, at: int, spare: int) -> Iterator[Configuration]:
-        """Yields the configurations after one more read. A read that needs no addition is the only choice."""
+        """Yields the configurations after one more read, using at most `spare` further indeterminate additions.
+
+        If some read needs no addition, that is the only choice."""
         event = self._timeline.returns[at]
         value, done, used, cost, path, start = current
         waiting = [(bit, read, cast(int, read.call.output)) for bit, read in event.reads if not done & bit]
         for bit, read, target in waiting:
             if target == value:
-                yield Configuration(value, done | bit, used, cost, (path, at, 0, (), read), start)
+                yield Configuration(value, done | bit, used, cost, Step(path, at, read), start)
                 return
         if not waiting or not self._step():
             return
         subsets = self._subsets_by_sum(event, done)
         for bit, read, target in waiting:
             for adds in subsets.get(target - value, ()):
-                yield Configuration(target, done | adds | bit, used, cost, (path, at, adds, (), read), start)
+                yield Configuration(target, done | adds | bit, used, cost, Step(path, at, read, adds), start)
         if spare <= 0 or cost == sum(event.supply):
             return
         counts = zip(self._timeline.amounts, event.supply, used, strict=True)
-        left = [(amount, sent - taken) for amount, sent, taken in counts if sent > taken]
+        available = [(amount, invoked - taken) for amount, invoked, taken in counts if invoked > taken]
         for bit, read, target in waiting:
             for total, choices in subsets.items():
-                for amounts in self._sums(target - value - total, left, spare):
+                for amounts in self._sums(target - value - total, available, spare):
                     more = self._timeline.plus(used, amounts)
                     for adds in choices:
-                        step = (path, at, adds, amounts, read)
+                        step = Step(path, at, read, adds, amounts)
                         yield Configuration(target, done | adds | bit, more, cost + len(amounts), step, start)
 
     def _subsets_by_sum(self, event: _Return, done: int) -> dict[int, list[int]]:
-        """Returns the subsets of the open additions that are not done. Equal amounts are taken in order of return."""
+        """Returns the subsets of the open additions that are not done, as bit sets by their sum."""
         adds = [(bit, _amount(add)) for bit, add in event.adds if not done & bit]
         key = sum(bit for bit, _ in adds)
         if key not in self._subsets:
             subsets = [(0, 0)]
-            twin: dict[int, int] = {}
+            last_bit_of: dict[int, int] = {}
             for bit, amount in adds:
-                needs = twin.get(amount, 0)
+                required = last_bit_of.get(amount, 0)  # equal amounts are taken in order of return
                 if self._step(len(subsets) // 4):
-                    subsets += [(total + amount, bits | bit) for total, bits in subsets if bits & needs == needs]
-                twin[amount] = bit
+                    subsets += [(total + amount, bits | bit) for total, bits in subsets if bits & required == required]
+                last_bit_of[amount] = bit
             by_sum = self._subsets[key] = {}
             for total, bits in subsets:
                 by_sum.setdefault(total, []).append(bits)
         return self._subsets[key]
 
-    def _sums(self, total: int, left: Sequence[tuple[int, int]], most: int) -> Iterator[Amounts]:
-        """Yields ways to make up `total` from at most `most` of the (amount, count) pairs, largest amounts first.
+    def _sums(self, total: int, available: Sequence[tuple[int, int]], most: int) -> Iterator[Amounts]:
+        """Yields ways to make up `total` from at most `most` additions, given the (amount, count) pairs, largest first.
 
         Ways in which a part sums to zero are not needed, and the obvious ones are skipped.
         """
+        # The bounds of what the amounts from each position on can add up to.
+        lowest = _suffix_sums([min(0, amount * count) for amount, count in available])
+        highest = _suffix_sums([max(0, amount * count) for amount, count in available])
         todo: list[tuple[int, int, Amounts]] = [(total, 0, ())] if total else []
-        lowest = [*accumulate(min(0, amount * count) for amount, count in reversed(left))][::-1]
-        highest = [*accumulate(max(0, amount * count) for amount, count in reversed(left))][::-1]
         while todo and self._step():
             missing, start, taken = todo.pop()
             room = most - len(taken)
-            for at, (amount, count) in enumerate(islice(left, start, None), start):
+            for at, (amount, count) in enumerate(islice(available, start, None), start):
                 if abs(missing) > room * abs(amount) or not lowest[at] <= missing <= highest[at]:
                     break
                 if -amount in taken:
@@ -280,7 +310,7 @@ class _Sweep:
                     if missing == times * amount:
                         yield taken + (amount,) * times
                         break
-                    if times < room and at + 1 < len(left):
+                    if times < room and at + 1 < len(available):
                         todo.append((missing - times * amount, at + 1, taken + (amount,) * times))
 
     def _step(self, steps: int = 1) -> bool:
@@ -298,14 +328,13 @@ class _Sweep:
         if len(found) == 1:
             return found
         reads = sum(bit for bit, _ in event.reads)
-        # With these bits flipped, fewer bits are better.
-        found.sort(key=lambda each: (each.cost, (each.done ^ reads).bit_count(), _scarcity(each, event)))
+        found.sort(key=lambda each: (each.cost, _restrictions(each, reads).bit_count(), _scarcity(each, event)))
         by_value: dict[tuple[int, int], list[Configuration]] = {}
         variants: Counter[tuple[int, int]] = Counter()
         kept = []
         for each in found:
             rivals = by_value.setdefault((each.start, each.value), [])
-            if any(_covers(other, each, reads) for other in rivals[:MAX_COMPARED]):
+            if any(_dominates(other, each, reads) for other in rivals[:MAX_COMPARED]):
                 continue
             variants[each.value, each.done] += 1
             if variants[each.value, each.done] <= self._effort.variants:
@@ -322,8 +351,17 @@ def _scarcity(each: Configuration, event: _Return) -> float:
     return sum([1 / (1 + sent - used) for sent, used in zip(event.supply, each.used, strict=True)])
 
 
-def _covers(one: Configuration, other: Configuration, reads: int) -> bool:
-    """Returns True if `one` dominates `other`. With equal starts and values, the extra additions sum to zero."""
-    if (one.done ^ reads) & ~(other.done ^ reads):
+def _restrictions(configuration: Configuration, reads: int) -> int:
+    """Returns the bit set of what restricts the future: the additions that are done, and the `reads` that are not."""
+    return configuration.done ^ reads
+
+
+def _dominates(one: Configuration, other: Configuration, reads: int) -> bool:
+    """Compares two configurations with equal starts and values, so that any extra additions sum to zero."""
+    if _restrictions(one, reads) & ~_restrictions(other, reads):
         return False
     return one.used == other.used or all(map(int.__le__, one.used, other.used))
+
+
+def _suffix_sums(numbers: Sequence[int]) -> list[int]:
+    return list(accumulate(reversed(numbers)))[::-1]

@@ -1,4 +1,10 @@
-"""The list-append and rw-register checkers."""
+"""The list-append and rw-register checkers. Both take the same steps:
+
+1. If a value is written twice, drop the steps that would leave a read's writer unclear (`reduce_repeats`).
+2. Infer the order of each key's versions, and find the anomalies that are not cycles. Build the dependency graph.
+3. Search the graph for cycles, and compare all anomalies with the expected isolation level (`_decide`).
+4. If none violates it, try to prove the level with the algorithms in exact/ (`prove`).
+"""
 
 from __future__ import annotations
 
@@ -63,7 +69,9 @@ class ListAppend:
         expected = canonical_model(self.expected)
         lists, ambiguity = Lists(tabulate(recording.history.operations, "append")), None
         if lists.writers.repeated:
-            table, ambiguity = reduce_repeats(lists.table, lists=True, initial=None, dirty_reads=_dirty(expected))
+            table, ambiguity = reduce_repeats(
+                lists.table, lists=True, initial=None, dirty_reads=_allows_dirty_reads(expected)
+            )
             lists = Lists(table)
         budget.spend()
         findings = list_findings.find(lists)
@@ -96,7 +104,7 @@ class RwRegister:
         registers, ambiguity = Registers(tabulate(recording.history.operations, "w"), initial), None
         if registers.repeated:
             table, ambiguity = reduce_repeats(
-                registers.table, lists=False, initial=initial, dirty_reads=_dirty(expected)
+                registers.table, lists=False, initial=initial, dirty_reads=_allows_dirty_reads(expected)
             )
             registers = Registers(table, initial)
         budget.spend()
@@ -111,11 +119,10 @@ class RwRegister:
         if by_realtime:
             orders.append("real time")
         explain_edge = partial(register_edges.explain_edge, registers)
-        ignores_order = (
-            not by_realtime
-            if implies(expected, "strong-snapshot-isolation")
-            else (not by_process and implies(expected, "strong-session-read-atomic"))
-        )
+        if implies(expected, "strong-snapshot-isolation"):
+            ignores_order = not by_realtime
+        else:
+            ignores_order = not by_process and implies(expected, "strong-session-read-atomic")
         gap = "sequential_keys or linearizable_keys is off" if ignores_order else None
         analysis = _Analysis(registers, findings, edges, explain_edge, orders, ambiguity, gap)
         result = _result(self, expected, analysis, budget)
@@ -124,8 +131,7 @@ class RwRegister:
         return result
 
 
-def _dirty(level: str) -> bool:
-    """Returns True if the level allows reading aborted writes."""
+def _allows_dirty_reads(level: str) -> bool:
     return not implies(level, "read-committed")
 
 
@@ -148,6 +154,7 @@ class _Analysis:
     edges: Edges
     explain_edge: EdgeExplainer
     orders: Sequence[str]
+    """The kinds of evidence from which the order of versions was inferred."""
     ambiguity: str | None
     """Describes the reads that were left out because they do not identify their writer."""
     gap: str | None = None
@@ -183,22 +190,26 @@ def _decide(expected: str, analysis: _Analysis, budget: Budget) -> _Decision:
     reasons = _undecided_reasons(expected, counts, cycles.incomplete)
     if not (violations or reasons or gap):
         counterexample, gap, unfinished = prove(expected, versions, {*counts, *cycles.incomplete}, budget)
-        reasons += filter(None, [unfinished])
+        if unfinished:
+            reasons.append(unfinished)
         if counterexample is not None:
             violations.append(counterexample)
             counts[counterexample.kind] = 1
     if gap is None and table.conditional:
         gap = f"the conditions of {table.conditional:,} committed transactions were not evaluated"
     if gap and not (violations or reasons):
-        budget.spend()  # with more time, the result might have been a violation
-    reasons += filter(None, [analysis.ambiguity])
+        budget.spend()  # if the time ran out, the verdict is unknown: the proof might have found a violation
+    if analysis.ambiguity:
+        reasons.append(analysis.ambiguity)
     return _Decision(violations, allowed, counts, {*counts, *cycles.incomplete}, reasons, gap)
 
 
 def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis, budget: Budget) -> Result:
     decision = _decide(expected, analysis, budget)
     versions, table, counts = analysis.versions, analysis.versions.table, decision.counts
-    verdict = Verdict.INVALID if decision.violations else Verdict.UNKNOWN if decision.reasons else Verdict.VALID
+    verdict = Verdict.UNKNOWN if decision.reasons else Verdict.VALID
+    if decision.violations:
+        verdict = Verdict.INVALID
     unproven = verdict is Verdict.VALID and decision.gap is not None
     method = f"{NOT_PROVEN}: {decision.gap}; checked" if unproven else "dependency graph and version orders, checked"
     details = {
@@ -248,9 +259,6 @@ def _undecided_reasons(expected: str, found: Collection[str], incomplete: Collec
         f"{kind} was found, and {expected} forbids only some such cycles, which are not distinguished"
         for kind in partly_forbidden(expected, found)
     ]
-
-
-# Proves or refutes isolation levels that the dependency graph does not rule out.
 
 
 class Proof(NamedTuple):
@@ -317,50 +325,43 @@ def _decided_by_graph(versions: Lists | Registers) -> list[str]:
     return [*levels, *(f"{prefix}read-uncommitted" for prefix in prefixes)]
 
 
-# Reduces a history with repeated values to one in which every read identifies its writer.
-#
-# - An aborted write is dropped if another transaction may have committed the same value. From read committed upwards,
-#   only that transaction can be the source of a read, so nothing is lost.
-# - A read is dropped if it returns a value that still has several possible sources. What remains satisfies every level
-#   that the whole history does, so its anomalies are real. Their absence proves nothing.
-#
-# A repeated value that nobody reads needs no treatment.
+def reduce_repeats(table: Table, *, lists: bool, initial: Any, dirty_reads: bool) -> tuple[Table, str | None]:
+    """Returns a table in which every read identifies its writer, and a description of the dropped reads, if any.
 
-
-class Reduced(NamedTuple):
-    table: Table
-    ambiguity: str | None
-    """Describes the reads that were dropped, if any."""
-
-
-def reduce_repeats(table: Table, *, lists: bool, initial: Any, dirty_reads: bool) -> Reduced:
-    """Drops steps as described above. With `dirty_reads`, aborted writes are possible sources too."""
+    - An aborted write is dropped if another transaction may have committed the same value. Unless the level allows
+      `dirty_reads`, only that transaction can be the source of a read, so nothing is lost.
+    - A read is dropped if it returns a value that still has several possible sources. What remains satisfies every
+      level that the whole history does, so its anomalies are real. Their absence proves nothing."""
     keys, aborted = table.key.tolist(), (table.outcome[table.txn] == FAIL).tolist()
-    sources: dict[tuple[int, Hashable], list[int]] = {}
-    if not lists:
+    sources: dict[tuple[int, Hashable], list[int]] = {}  # the steps that write each value to each key
+    if not lists:  # NOWHERE stands for the initial state
         sources = {(key, canonical(initial)): [NOWHERE] for key in range(len(table.keys))}
     for step in table.write_steps.tolist():
         sources.setdefault((keys[step], canonical(table.steps[step][2])), []).append(step)
+
     keep = np.ones(len(keys), bool)
     ambiguous: dict[tuple[int, Hashable], list[int]] = {}
     for version, steps in sources.items():
         if len(steps) > 1:
-            live = steps if dirty_reads else [step for step in steps if step == NOWHERE or not aborted[step]]
-            keep[list(set(steps) - set(live or steps[:1]))] = False
-            if len(live) > 1:
-                ambiguous[version] = live
-    dropped: list[list[int]] = []
-    if ambiguous:
-        for step in table.ok_reads.tolist():
-            result = table.steps[step][2]
-            versions = ((keys[step], canonical(value)) for value in ((result or ()) if lists else [result]))
-            if writers := next(filter(None, map(ambiguous.get, versions)), None):
+            possible = [step for step in steps if dirty_reads or step == NOWHERE or not aborted[step]]
+            keep[list(set(steps) - set(possible or steps[:1]))] = False
+            if len(possible) > 1:
+                ambiguous[version] = possible
+    if not ambiguous:
+        return table.select(keep), None
+
+    dropped: list[list[int]] = []  # the possible sources of each dropped read
+    for step in table.ok_reads.tolist():
+        result = table.steps[step][2]
+        for value in (result or ()) if lists else [result]:
+            if writers := ambiguous.get((keys[step], canonical(value))):
                 keep[step] = False
                 dropped.append(writers)
-    return Reduced(table.select(keep), _describe(table, dropped[0], len(dropped)) if dropped else None)
+                break
+    return table.select(keep), _describe_ambiguity(table, dropped[0], len(dropped)) if dropped else None
 
 
-def _describe(table: Table, writers: list[int], reads: int) -> str:
+def _describe_ambiguity(table: Table, writers: list[int], reads: int) -> str:
     _, key, value = table.steps[writers[1]]
     first, second = (table.invoked[table.txn[step]] for step in writers[:2])
     how = f"is written twice (events {first} and {second})"

@@ -34,8 +34,9 @@ EdgeExplainer: TypeAlias = Callable[[int, int, int], Reason]
 def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
     """Describes a cycle. Its transactions are named T1, T2, ... from the earliest, followed by supporting ones."""
     cycle = _rotate(cycle)
-    ends = list(zip(cycle.txns, [*cycle.txns[1:], cycle.txns[0]], cycle.relations, strict=True))
-    reasons = [_reason(table, explain_edge, *edge) for edge in ends]
+    successors = [*cycle.txns[1:], cycle.txns[0]]
+    ends = list(zip(cycle.txns, successors, cycle.relations, strict=True))
+    reasons = [_reason(table, explain_edge, before, after, relation) for before, after, relation in ends]
     shown_by = [txn for reason in reasons for txn in reason.shown_by]
     names = {txn: f"T{number}" for number, txn in enumerate(dict.fromkeys([*cycle.txns, *shown_by]), 1)}
     operations = [table.operations[txn] for txn in names]

@@ -1,11 +1,15 @@
-"""Anomalies that are not cycles: finding those inside one transaction, and counting and describing all of them."""
+"""Anomalies that are not cycles: finding those inside one transaction, and counting and describing all of them.
+
+Inside a transaction, `internal` means that a read contradicts the previous access to its key (axiom INT of Cerone,
+Bernardi and Gotsman, CONCUR 2015). `future-read` means that a read returns a value that is written only later.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
 from itertools import islice
-from typing import Any, Final, TypeAlias
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
@@ -26,20 +30,28 @@ class AnomalyCount:
     examples: Sequence[Anomaly]
 
 
-def finding(kind: str, count: int, examples: Iterable[Anomaly]) -> list[AnomalyCount]:
-    """Returns a list with one AnomalyCount, or an empty list if the count is 0. Examples are consumed lazily."""
-    return [AnomalyCount(kind, count, list(islice(examples, MAX_DESCRIBED)))] if count else []
+class Example(NamedTuple):
+    """One anomaly. Its text refers to the transactions as T1, T2, and so on."""
+
+    text: str
+    txns: Sequence[int]
+    key: Any
 
 
-def build_anomaly(table: Table, kind: str, txns: Iterable[int], text: str, key: Any = None) -> Anomaly:
-    """Builds an anomaly whose `text` refers to the given transactions as T1, T2, and so on."""
-    operations = [table.operations[txn] for txn in txns]
+def finding(table: Table, kind: str, count: int, examples: Iterable[Example]) -> list[AnomalyCount]:
+    """Returns a list with one AnomalyCount, or none if the count is 0. Only the first examples are consumed."""
+    described = [_build_anomaly(table, kind, example) for example in islice(examples, MAX_DESCRIBED)]
+    return [AnomalyCount(kind, count, described)] if count else []
+
+
+def _build_anomaly(table: Table, kind: str, example: Example) -> Anomaly:
+    operations = [table.operations[int(txn)] for txn in example.txns]
     return Anomaly(
         kind=kind,
-        text=f"{text}. {fmt.legend(operations)}",
+        text=f"{example.text}. {fmt.legend(operations)}",
         operations=sorted(operation.invoked for operation in operations),
-        key=None if key is None else fmt.name(key),
-        details={"brief": text, "nodes": nodes(operations)},
+        key=None if example.key is None else fmt.name(example.key),
+        details={"brief": example.text, "nodes": nodes(operations)},
     )
 
 
@@ -56,51 +68,45 @@ def nodes(operations: Sequence[Operation]) -> list[dict[str, Any]]:
     ]
 
 
-# Finds anomalies inside a single transaction.
-#
-# `internal` means that a read contradicts the transaction's previous access to the key (axiom INT of Cerone, Bernardi
-# and Gotsman, CONCUR 2015). `future-read` means that a read returns a value that the transaction writes only later.
-
-
 def internal_of_lists(steps: Steps) -> tuple[int, str] | None:
-    """Returns the index of the first read that contradicts an earlier step of its own transaction, and the list that it
-    should have returned.
-    """
-    state: dict[Hashable, tuple[bool, list[Any]]] = {}
-    """Maps each key to whether the whole list is known, and the list, or how it must end."""
-    for at, (f, key, value) in enumerate(steps):
+    """Returns the index of the first read that contradicts an earlier step, and the list that it should have seen."""
+    known: dict[Hashable, list[Any]] = {}  # how each list must end
+    was_read: set[Hashable] = set()  # the keys whose whole list is known
+    for index, (f, key, value) in enumerate(steps):
         name = canonical(key)
-        complete, expected = state.get(name, (False, []))
+        expected = known.get(name, [])
         if f == "append":
-            state[name] = complete, [*expected, value]
+            known[name] = [*expected, value]
             continue
         read = list(value or [])
-        end = read[len(read) - len(expected) :] if len(expected) <= len(read) else None
-        if canonical(read if complete else end) != canonical(expected):
-            shown = " ".join([*([] if complete else ["..."]), *map(str, expected)])
-            return at, f"[{shown}]"
-        state[name] = True, read
+        compared = read if name in was_read else read[max(0, len(read) - len(expected)) :]
+        if canonical(compared) != canonical(expected):
+            shown = expected if name in was_read else ["...", *expected]
+            return index, f"[{' '.join(map(str, shown))}]"
+        known[name] = read
+        was_read.add(name)
     return None
 
 
 def internal_of_registers(steps: Steps) -> tuple[int, Any] | None:
-    state: dict[Hashable, Any] = {}
-    for at, (f, key, value) in enumerate(steps):
+    """Returns the index of the first read that contradicts an earlier step, and the value that it should have seen."""
+    known: dict[Hashable, Any] = {}
+    for index, (f, key, value) in enumerate(steps):
         name = canonical(key)
-        if f == "r" and name in state and canonical(state[name]) != canonical(value):
-            return at, state[name]
-        state[name] = value
+        if f == "r" and name in known and canonical(known[name]) != canonical(value):
+            return index, known[name]
+        known[name] = value
     return None
 
 
 def future_read(steps: Steps) -> tuple[int, int] | None:
     """Returns the indexes of a read and of the later write whose value it returned, if any."""
-    for write, (f, key, value) in enumerate(steps):
+    for write, (f, key, written) in enumerate(steps):
         if f == "r":
             continue
-        for read, (g, other, shown) in enumerate(steps[:write]):
-            same = g == "r" and canonical(other) == canonical(key)
-            values = shown if isinstance(shown, list | tuple) and f == "append" else [shown]
-            if same and canonical(value) in map(canonical, values):
+        for read, (earlier_f, earlier_key, result) in enumerate(steps[:write]):
+            reads_key = earlier_f == "r" and canonical(earlier_key) == canonical(key)
+            seen = result if f == "append" and isinstance(result, list | tuple) else [result]
+            if reads_key and canonical(written) in map(canonical, seen):
                 return read, write
     return None

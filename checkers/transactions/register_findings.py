@@ -9,163 +9,132 @@
 | internal, future-read | see findings.py |
 | lost-update | two transactions read the same version of a key, and both wrote the key |
 | cyclic-versions | versions of a key overwrite each other in a cycle |
+
+Each function selects anomalies with array operations, and describes only the first few. A *step* is an index into the
+arrays of `Table` (transaction_table.py), and a *read* one into those of `Registers` (register_version_order.py).
 """
 
 from __future__ import annotations
 
-from collections.abc import Iterator
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.findings import (
     AnomalyCount,
-    build_anomaly,
+    Example,
     finding,
     future_read,
     internal_of_registers,
 )
 from raftstorm.checkers.transactions.register_version_order import Registers
 from raftstorm.checkers.transactions.transaction_table import FAIL, OK, Bools, Integers
-from raftstorm.checkers.verdict import Anomaly
+
+_INITIAL: Final = -1
+_NEVER_WRITTEN: Final = -2
+"""These stand for the source of a read that returned no step's value."""
 
 
 def find(registers: Registers) -> list[AnomalyCount]:
-    table, writer = registers.table, registers.writer
-    known = writer >= 0
-    failed = known & (table.outcome[table.txn[writer]] == FAIL) if len(table.txn) else known
-    foreign = known & (table.txn[writer] != registers.txn) if len(table.txn) else known
-    middle = foreign & ~failed & ~table.final[writer] if len(table.txn) else known
-    garbage = ~known & ~registers.initial
-    ends = np.flatnonzero(failed & _written_after(registers))
+    table = registers.table
+    has_writer = registers.writer >= 0
+    writer_txn = table.txn[registers.writer]  # meaningless for a read without a writer
+    garbage = ~has_writer & ~registers.initial
+    aborted = has_writer & (table.outcome[writer_txn] == FAIL)
+    intermediate = has_writer & ~aborted & (writer_txn != registers.txn) & ~table.final[registers.writer]
+    dirty = aborted & registers.is_followed_by_write
     return [
-        *_report_reader("garbage-read", registers, np.flatnonzero(garbage), "which was never written"),
-        *_report_reader_and_writer(
-            "G1a", registers, np.flatnonzero(failed), "which was written by the aborted transaction T2"
-        ),
-        *_report_reader_and_writer(
-            "G1b", registers, np.flatnonzero(middle), "an intermediate value that T2 later overwrote"
-        ),
-        *_report_reader_and_writer(
-            "dirty-update", registers, ends, "which the failed T2 had written, and then wrote it itself"
-        ),
+        *_report_reads(registers, "garbage-read", garbage, "which was never written"),
+        *_report_reads(registers, "G1a", aborted, "which was written by the aborted transaction T2"),
+        *_report_reads(registers, "G1b", intermediate, "an intermediate value that T2 later overwrote"),
+        *_report_reads(registers, "dirty-update", dirty, "which the failed T2 had written, and then wrote it itself"),
         *_internal_anomalies(registers),
         *_lost_updates(registers),
         *_cyclic_versions(registers),
     ]
 
 
-def _report_reader(kind: str, registers: Registers, reads: Integers, problem: str) -> list[AnomalyCount]:
-    def examples() -> Iterator[Anomaly]:
-        for read in reads.tolist():
-            text = f"T1 read {_read(registers, read)}, {problem}"
-            yield build_anomaly(registers.table, kind, [int(registers.txn[read])], text, _key(registers, read))
+def _report_reads(registers: Registers, kind: str, reads: Bools, problem: str) -> list[AnomalyCount]:
+    """Reports the marked reads. T1 is the reader, and T2 the writer if there is one."""
 
-    return finding(kind, len(reads), examples())
+    def describe(read: int) -> Example:
+        txns = [registers.txn[read]]
+        if registers.writer[read] >= 0:
+            txns.append(registers.table.txn[registers.writer[read]])
+        return Example(f"T1 read {_read(registers, read)}, {problem}", txns, _key(registers, read))
 
-
-def _report_reader_and_writer(kind: str, registers: Registers, reads: Integers, problem: str) -> list[AnomalyCount]:
-    def examples() -> Iterator[Anomaly]:
-        for read in reads.tolist():
-            txns = [int(registers.txn[read]), int(registers.table.txn[registers.writer[read]])]
-            yield build_anomaly(
-                registers.table, kind, txns, f"T1 read {_read(registers, read)}, {problem}", _key(registers, read)
-            )
-
-    return finding(kind, len(reads), examples())
-
-
-def _written_after(registers: Registers) -> Bools:
-    """Marks the reads whose transaction later writes the same key."""
-    table = registers.table
-    ends = table.write_steps[table.final[table.write_steps]]
-    ends = ends[np.argsort(table.txn_key[ends], kind="stable")]
-    if not len(ends):
-        return np.zeros(len(registers.reads), bool)
-    txn_keys = table.txn_key[registers.reads]
-    at = np.minimum(np.searchsorted(table.txn_key[ends], txn_keys), len(ends) - 1)
-    follows: Bools = (table.txn_key[ends[at]] == txn_keys) & (ends[at] > registers.reads)
-    return follows
+    return finding(registers.table, kind, int(reads.sum()), map(describe, np.flatnonzero(reads).tolist()))
 
 
 def _internal_anomalies(registers: Registers) -> list[AnomalyCount]:
     table = registers.table
-    internal: list[Anomaly] = []
-    future: list[Anomaly] = []
+    internal: list[Example] = []
+    future: list[Example] = []
     for txn in suspects(registers).tolist():
         steps = table.steps_of(txn)
-        if (wrong := internal_of_registers(steps)) is not None:
-            _, key, shown = steps[wrong[0]]
-            expected = fmt.value(wrong[1])
-            text = f"T1 read {fmt.name(key)} as {fmt.value(shown)}, but its own steps had left it at {expected}"
-            internal.append(build_anomaly(table, "internal", [txn], text, key))
-        if (early := future_read(steps)) is not None:
-            (_, key, shown) = steps[early[0]]
-            text = f"T1 read {fmt.name(key)} as {fmt.value(shown)}, before it wrote that itself"
-            future.append(build_anomaly(table, "future-read", [txn], text, key))
-    return [*finding("internal", len(internal), internal), *finding("future-read", len(future), future)]
+        if contradiction := internal_of_registers(steps):
+            read, expected = contradiction
+            _, key, result = steps[read]
+            shown = fmt.value(result)
+            text = f"T1 read {fmt.name(key)} as {shown}, but its own steps had left it at {fmt.value(expected)}"
+            internal.append(Example(text, [txn], key))
+        if early := future_read(steps):
+            read, _ = early
+            _, key, result = steps[read]
+            text = f"T1 read {fmt.name(key)} as {fmt.value(result)}, before it wrote that itself"
+            future.append(Example(text, [txn], key))
+    return finding(table, "internal", len(internal), internal) + finding(table, "future-read", len(future), future)
 
 
 def suspects(registers: Registers) -> Integers:
     """Returns the transactions that may be internally inconsistent. All others need no further check."""
     table = registers.table
-    source = np.full(len(table.txn), -2)
-    source[registers.reads] = np.where(registers.initial, -1, np.where(registers.writer >= 0, registers.writer, -3))
-    source[table.write_steps] = table.write_steps
+    # The source of a step is the write whose value it leaves in the key: itself, or the one that it read.
+    source = np.arange(len(table.txn))
+    without_writer = np.where(registers.initial, _INITIAL, _NEVER_WRITTEN)
+    source[registers.reads] = np.where(registers.writer >= 0, registers.writer, without_writer)
+
     steps = table.by_key[table.outcome[table.txn[table.by_key]] == OK]
-    same = table.txn_key[steps[1:]] == table.txn_key[steps[:-1]]
-    before, after = source[steps[:-1]], source[steps[1:]]
-    wrong = same & ~table.writes[steps[1:]] & ((before != after) | (after == -3))
-    known = np.flatnonzero(registers.writer >= 0)
-    own = known[table.txn[registers.writer[known]] == registers.txn[known]]
-    early = own[registers.writer[own] > registers.reads[own]]
-    return np.unique(np.concatenate([table.txn[steps[1:][wrong]], registers.txn[early]]))
+    before, after = steps[:-1], steps[1:]
+    is_later_read = (table.txn_key[before] == table.txn_key[after]) & ~table.writes[after]
+    may_differ = (source[before] != source[after]) | (source[after] == _NEVER_WRITTEN)
+    reads_own_future = (registers.writer > registers.reads) & (table.txn[registers.writer] == registers.txn)
+    return np.union1d(table.txn[after[is_later_read & may_differ]], registers.txn[reads_own_future])
 
 
 def _lost_updates(registers: Registers) -> list[AnomalyCount]:
     """Reports pairs of transactions that first read the same version of a key and then wrote it."""
-    reads = np.flatnonzero((registers.seen >= 0) & _written_after(registers) & _first(registers))
-    order = reads[np.argsort(registers.seen[reads], kind="stable")]
-    pairs = np.flatnonzero(registers.seen[order[1:]] == registers.seen[order[:-1]])
+    reads = np.flatnonzero((registers.seen >= 0) & registers.is_first_access & registers.is_followed_by_write)
+    by_version = reads[np.argsort(registers.seen[reads], kind="stable")]
+    first, second = by_version[:-1], by_version[1:]
+    same = registers.seen[first] == registers.seen[second]
 
-    def examples() -> Iterator[Anomaly]:
-        for at in pairs.tolist():
-            one, other = int(order[at]), int(order[at + 1])
-            txns = [int(registers.txn[one]), int(registers.txn[other])]
-            text = f"T1 and T2 both read {_read(registers, one)}, and both wrote it"
-            yield build_anomaly(registers.table, "lost-update", txns, text, _key(registers, one))
+    def describe(one: int, other: int) -> Example:
+        text = f"T1 and T2 both read {_read(registers, one)}, and both wrote it"
+        return Example(text, [registers.txn[one], registers.txn[other]], _key(registers, one))
 
-    return finding("lost-update", len(pairs), examples())
-
-
-def _first(registers: Registers) -> Bools:
-    """Marks the reads that are their transaction's first access to the key."""
-    table = registers.table
-    steps = table.by_key
-    first = np.zeros(len(table.txn), bool)
-    if len(steps):
-        first[steps[np.concatenate([[True], table.txn_key[steps[1:]] != table.txn_key[steps[:-1]]])]] = True
-    opens: Bools = first[registers.reads]
-    return opens
+    return finding(registers.table, "lost-update", int(same.sum()), map(describe, first[same], second[same]))
 
 
 def _cyclic_versions(registers: Registers) -> list[AnomalyCount]:
-    labels = registers.cyclic_labels
-    groups = np.unique(labels)
+    table = registers.table
+    cycles = np.unique(registers.cyclic_labels)
 
-    def examples() -> Iterator[Anomaly]:
-        for label in groups.tolist():
-            versions = registers.cyclic[labels == label]
-            txns = list(dict.fromkeys(registers.version_txn[versions].tolist()))
-            key = registers.table.keys[registers.version_key[versions[0]]]
-            values = [registers.table.steps[registers.versions[v - len(registers.table.keys)]][2] for v in versions]
-            listing = ", ".join(map(fmt.value, values[:8])) + (", ..." if len(values) > 8 else "")
-            text = f"{listing} of {fmt.name(key)} were each written by a transaction that had "
-            text += "read another of them"
-            yield build_anomaly(registers.table, "cyclic-versions", txns[:8], text, key)
+    def describe(label: int) -> Example:
+        versions = registers.cyclic[registers.cyclic_labels == label]
+        writes = registers.versions[versions - len(table.keys)]  # the initial versions have the first numbers
+        values = [fmt.value(table.steps[step][2]) for step in writes[:8]]
+        if len(writes) > 8:
+            values.append("...")
+        key = table.keys[registers.version_key[versions[0]]]
+        text = (
+            f"{', '.join(values)} of {fmt.name(key)} were each written by a transaction that had read another of them"
+        )
+        txns = list(dict.fromkeys(registers.version_txn[versions].tolist()))
+        return Example(text, txns[:8], key)
 
-    return finding("cyclic-versions", len(groups), examples())
+    return finding(table, "cyclic-versions", len(cycles), map(describe, cycles))
 
 
 def _key(registers: Registers, read: int) -> Any:

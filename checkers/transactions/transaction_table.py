@@ -206,6 +206,26 @@ class Reads:
     def txn(self) -> Integers:
         return self.table.txn[self.reads]
 
+    @cached_property
+    def is_first_access(self) -> Bools:
+        """Marks the reads that are their transaction's first access to the key."""
+        steps, txn_key = self.table.by_key, self.table.txn_key
+        is_first = np.ones(len(steps), bool)
+        is_first[steps[1:]] = txn_key[steps[1:]] != txn_key[steps[:-1]]
+        return is_first[self.reads]
+
+    @cached_property
+    def is_followed_by_write(self) -> Bools:
+        """Marks the reads whose transaction later writes the same key."""
+        table = self.table
+        last_writes = table.by_key[table.final[table.by_key]]
+        if not len(last_writes):
+            return np.zeros(len(self.reads), bool)
+        txn_keys = table.txn_key[self.reads]
+        nearest = last_writes.take(np.searchsorted(table.txn_key[last_writes], txn_keys), mode="clip")
+        is_followed: Bools = (table.txn_key[nearest] == txn_keys) & (nearest > self.reads)
+        return is_followed
+
 
 class Writers:
     """An index from (key, value number) to the write step. `repeated` is True if two writes have the same entry."""

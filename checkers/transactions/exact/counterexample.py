@@ -1,8 +1,13 @@
-"""Describes a violation: a cycle with the reason for each edge, or else the reads that no order satisfies."""
+"""Describes a violation that an exact algorithm found.
+
+That is a cycle with the reason for each edge, or else the reads that no order of the writes satisfies. The graph
+(precedence.py) has `width` nodes per transaction, such as its start and its commit. An edge with a `premise` was
+inferred from a path between two nodes, which its description then includes.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from raftstorm.checkers.counterexample import join_limited
@@ -37,9 +42,9 @@ class Counterexample:
         if self._cycle:
             edges, size = [self._edge_details(edge) for edge in self._cycle], len(self._members)
             details |= {"nodes": boxes[:size], "edges": edges, "shown_by": boxes[size:]}
-            lemmas = [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]
             text = f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself"
-            text += f". This uses: {join_limited(lemmas, MAX_LISTED)}" if lemmas else ""
+            if lemmas := [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]:
+                text += f". This uses: {join_limited(lemmas, MAX_LISTED)}"
         else:
             text = self._describe_cases()
         keys = {edge.key for edge in self._cycle if edge.key is not None}
@@ -53,21 +58,18 @@ class Counterexample:
         )
 
     def _kind(self, proof: Sequence[Edge]) -> str:
-        """Returns an anomaly name that applies under every version order, so that no isolation level is ruled out
-        wrongly.
-        """
+        """Returns an anomaly name that applies under every version order, so that no level is ruled out wrongly."""
         level = LEVELS[self._violation.model]
-        paths = [self._graph.premises(edge) for edge in proof if edge.read is not None]
-        single = (
-            level.isolation is Isolation.SNAPSHOT
-            and bool(self._cycle)
-            and not any(edge.type == "rw" for path in paths for edge in path)
-            and all(
-                sum(edge.type == "rw" for edge in path) <= 1
-                for path in (self._cycle, *map(self._graph.premises, proof))
-            )
-        )
-        return ("G-single" if single else level.isolation.value) + level.order
+        is_single = level.isolation is Isolation.SNAPSHOT and self._needs_one_rw_edge_at_most(proof)
+        return ("G-single" if is_single else level.isolation.value) + level.order
+
+    def _needs_one_rw_edge_at_most(self, proof: Sequence[Edge]) -> bool:
+        """Returns True if there is a cycle, and neither it nor any inference behind it uses several rw edges."""
+        for edge in proof:
+            allowed = 1 if edge.read is None else 0  # an inference from a read stands for an rw edge itself
+            if _count_rw(self._graph.premises(edge)) > allowed:
+                return False
+        return bool(self._cycle) and _count_rw(self._cycle) <= 1
 
     def _describe_cases(self) -> str:
         keys = [key for key, writers in self._problem.writers.items() if len(writers) > 1]
@@ -128,3 +130,7 @@ class Counterexample:
 
     def _ends(self, edge: Edge) -> tuple[int, int]:
         return edge.source // self._graph.width, edge.target // self._graph.width
+
+
+def _count_rw(path: Iterable[Edge]) -> int:
+    return sum(1 for edge in path if edge.type == "rw")
