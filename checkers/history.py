@@ -203,8 +203,8 @@ def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:
         events = _decoder.decode_lines(memoryview(data)[:end])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, struct.error):
         return None
-    plain = len(events) == data.count(b"\n", 0, end) + (end > 0)
-    return events if plain and all(event.index == at for at, event in enumerate(events)) else None
+    lines = data.count(b"\n", 0, end) + 1 if end else 0
+    return events if len(events) == lines and all(event.index == at for at, event in enumerate(events)) else None
 
 
 def complete_lines(data: bytes) -> tuple[int, bool]:
@@ -271,9 +271,7 @@ def _decode_event(number: int, line: bytes) -> Event:
 
 
 def reject_null_padding(events: Sequence[Event], lines: Sequence[int]) -> None:
-    """Rejects a file that fills unused `actual` fields with null, because every compare-and-set would appear to have
-    seen null.
-    """
+    """Rejects a file that fills unused `actual` fields with null, since every cas would appear to have seen null."""
     if all(event.actual is msgspec.UNSET or event.type is EventType.OK for event in islice(events, 100)):
         return
     for event in events:

@@ -94,7 +94,9 @@ def _checker_for_level(model: Model, level: str, initial: Any) -> Checker:
         names = " and ".join(name for name, each in MODELS.items() if each.checker_for_level is not None)
         raise UnknownLevel(f"--guarantee applies only to {names}: the {model.name} model has no isolation level.")
     try:
-        return model.checker_for_level(canonical_model(level), *([] if initial == model.initial else [initial]))
+        if initial == model.initial:
+            return model.checker_for_level(canonical_model(level))
+        return model.checker_for_level(canonical_model(level), initial)
     except ValueError as error:
         hint = suggest(level, (*WEAKER_LEVELS, *ALIASES))
         raise UnknownLevel(f"There is no isolation level named {level!r}: {hint}") from error
@@ -144,40 +146,44 @@ def check_all(
     _reject_unsupported(history, model)
     if model.functions:  # a custom model interprets the input itself
         validate_transactions(history)
-    booleans = False
-    if model.boolean_checker is not None and has_false_response(history, model.booleans):
-        booleans, checker = True, model.boolean_checker(initial)
+    booleans = model.boolean_checker is not None and has_false_response(history, model.booleans)
+    if model.boolean_checker is not None and booleans:
+        checker = model.boolean_checker(initial)
     model_budget = budget()  # shared by all interpretations of an ambiguous file
 
     def check_once(candidate: History) -> list[Result]:
-        strong, weak = _normalize(_zero_as_nil(candidate, zero), model, booleans), []
+        strong, weak = _normalize(_zero_as_nil(candidate, zero), model, booleans), None
         if not STRONG_READS.issuperset(strong.read_modes):
             from raftstorm.checkers.catalog.read_modes import split_by_read_mode, weak_read_checker  # slow to import
 
             split = split_by_read_mode(strong, model.name)
-            strong, weak = split.strong, [] if split.weaker is None else [split.weaker]
+            strong, weak = split.strong, split.weaker
         try:
             result = run_checker(checker, Recording(strong), model_budget, clock, reraise=(ModelMismatch,))
         except ModelMismatch as error:
             reason = f"{error.reason} (checked as {model.name})" + (f"; {WAY_OUT}" if history.readings else "")
             raise HistoryError(candidate.line_of(error.event), reason) from error
-        return [
-            require_success(result, candidate),
-            *(run_checker(weak_read_checker(initial), Recording(part), budget(), clock) for part in weak),
-        ]
+        results = [require_success(result, candidate)]
+        if weak is not None:
+            results.append(run_checker(weak_read_checker(initial), Recording(weak), budget(), clock))
+        return results
 
-    register_initial = initial if model.ignore_nil_reads else None
-    check_order = partial(check_both_meanings, initial=register_initial, check=check_once)
-    check_reading: Check = check_order if _has_reads(model) else check_once
-    if any(f in REMOVALS for f in model.functions):
-        check_reading = partial(_check_container, model, initial, check_once)
-    results = check_every_reading(history, check_reading)
+    results = check_every_reading(history, _handling_empty_results(model, initial, check_once))
     remarks = unused_input_remarks(history) if model.functions else []
     if zero is not None:
         remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
     if remarks:
         results[0].details["remark"] = " ".join([results[0].details.get("remark", ""), *remarks]).strip()
     return results
+
+
+def _handling_empty_results(model: Model, initial: Any, check: Check) -> Check:
+    """Wraps a check so that it tries each meaning that an empty result, such as a read of nil, may have."""
+    if any(f in REMOVALS for f in model.functions):
+        return partial(_check_container, model, initial, check)
+    if _has_reads(model):
+        return partial(check_both_meanings, initial=initial if model.ignore_nil_reads else None, check=check)
+    return check
 
 
 def _check_container(model: Model, initial: Any, check: Check, history: History) -> list[Result]:
@@ -195,17 +201,17 @@ def _check_container(model: Model, initial: Any, check: Check, history: History)
 
 def _zero_as_nil(history: History, zero: Any) -> History:
     """Replaces the zero value that a typed language returns for a missing key, in reads and in conditions."""
+    if zero is None:
+        return history
     changed = []
-    if zero is not None:
-        for event in history.events:
-            if event.f in READS and event.value == zero:
-                changed.append(msgspec.structs.replace(event, value=None))
-            elif event.f == "cas":
-                is_zero = isinstance(event.value, list) and event.value[:1] == [zero]
-                value = [None, *event.value[1:]] if is_zero else event.value
-                changed.append(
-                    msgspec.structs.replace(event, value=value, actual=None if event.actual == zero else event.actual)
-                )
+    for event in history.events:
+        if event.f in READS and event.value == zero:
+            changed.append(msgspec.structs.replace(event, value=None))
+        elif event.f == "cas":
+            expects_zero = isinstance(event.value, list) and event.value[:1] == [zero]
+            value = [None, *event.value[1:]] if expects_zero else event.value
+            actual = None if event.actual == zero else event.actual
+            changed.append(msgspec.structs.replace(event, value=value, actual=actual))
     return history.with_events(changed)
 
 

@@ -17,7 +17,7 @@ from typing import Final
 
 from raftstorm.checkers.coverage.stats import count
 from raftstorm.checkers.errors import BadOption, HistoryError
-from raftstorm.checkers.history import History, Readings
+from raftstorm.checkers.history import Choice, History, Readings
 from raftstorm.checkers.operations.operation import QUERIES
 from raftstorm.checkers.operations.timestamp_order import Check, check_both_orders, verdict_of, withhold
 from raftstorm.checkers.verdict import Result, Verdict
@@ -38,9 +38,10 @@ def check_every_reading(history: History, check: Check) -> list[Result]:
         return withhold(results, history.doubt)
     if verdict is Verdict.UNKNOWN and not history.ambiguous_nil and not history.split_clients:
         return results  # otherwise the reason may be advice that holds for one reading only
-    is_implied = verdict is Verdict.UNKNOWN or (rival is not None and rival.lenient and verdict is Verdict.VALID)
-    if rival is not None and not is_implied and verdict_of(check_both_orders(rival.read(), check)) is not verdict:
-        return withhold(results, rival.advice)
+    if rival is not None and verdict is not Verdict.UNKNOWN:
+        is_implied = rival.lenient and verdict is Verdict.VALID
+        if not is_implied and verdict_of(check_both_orders(rival.read(), check)) is not verdict:
+            return withhold(results, rival.advice)
     if history.readings is None:
         return results
     reason = implausibility(history, verdict)
@@ -77,6 +78,8 @@ def _lacks_reads(history: History) -> bool:
 
 
 class _Comparison:
+    """Compares the verdict of the `first` reading with those of the others."""
+
     def __init__(self, readings: Readings, check: Check, first: Verdict) -> None:
         self._readings, self._choices, self._check = readings, readings.choices, check
         self._first = (0,) * len(self._choices)
@@ -85,11 +88,7 @@ class _Comparison:
     def question(self) -> str:
         """Returns the choice on which the verdict depends, with the option for each answer, or "" if there is none."""
         first = self._verdicts[self._first]
-        # A lenient option cannot spoil a pass, so a pass needs only the others.
-        needed = [
-            [at for at, option in enumerate(choice.options) if not (at and option.lenient and first is Verdict.VALID)]
-            for choice in self._choices
-        ]
+        needed = [_options_to_check(choice, first) for choice in self._choices]
         for reading in islice(_nearest_first(needed), MAX_READINGS):
             if self._verdict(reading) not in (None, first):
                 return self._ask(reading)
@@ -126,12 +125,8 @@ class _Comparison:
     def _verdict(self, reading: Reading) -> Verdict | None:
         """Returns None for a reading that is implausible. One that cannot be checked is unknown."""
         if reading not in self._verdicts:
-            stricter = (
-                (*reading[:at], 0, *reading[at + 1 :])
-                for at, position in enumerate(reading)
-                if position and self._choices[at].options[position].lenient
-            )
-            implied = any(self._verdict(each) is Verdict.VALID for each in stricter)
+            lenient = [at for at, taken in enumerate(reading) if taken and self._choices[at].options[taken].lenient]
+            implied = any(self._verdict(_with_option(reading, at, 0)) is Verdict.VALID for at in lenient)
             self._verdicts[reading] = Verdict.VALID if implied else self._check_reading(reading)
         return self._verdicts[reading]
 
@@ -146,10 +141,23 @@ class _Comparison:
         return None if implausibility(history, verdict) else verdict
 
 
+def _options_to_check(choice: Choice, first_verdict: Verdict | None) -> list[int]:
+    """Returns the positions of a choice's options. If the first reading is valid, so are the lenient options."""
+    if first_verdict is not Verdict.VALID:
+        return list(range(len(choice.options)))
+    return [at for at, option in enumerate(choice.options) if at == 0 or not option.lenient]
+
+
+def _with_option(reading: Reading, choice: int, option: int) -> Reading:
+    return (*reading[:choice], option, *reading[choice + 1 :])
+
+
 def _nearest_first(ranges: Sequence[Sequence[int]]) -> Iterator[Reading]:
     """Yields the first reading, then those that differ from it in one choice, and then the rest."""
-    first = tuple(each[0] for each in ranges)
-    near = [first, *((*first[:at], other, *first[at + 1 :]) for at, each in enumerate(ranges) for other in each[1:])]
+    first = tuple(options[0] for options in ranges)
+    near = [first]
+    for choice, options in enumerate(ranges):
+        near += [_with_option(first, choice, option) for option in options[1:]]
     yield from near
     yield from (reading for reading in product(*ranges) if reading not in near)
 

@@ -1,14 +1,16 @@
-"""Finds out how a file records that a queue or a stack was empty, and whether timeouts hide a loss.
+"""Finds out how a history file records that a queue or a stack was empty.
 
-The models expect a removal to return one element, or null. Recorders also return a word, -1 or 0, a failure, or a list
-of elements. A value that was added is always an element. If another has several meanings, the history is checked with
-each, and the verdicts must agree.
+The models expect a removal to return one element, or null if there was none. Other tools also record a word such as
+"empty", a marker such as -1 or 0, a failure, or a list of elements. This module rewrites those responses.
+
+A value that was added is always an element. If another response has several possible meanings, the history is checked
+with each. If the verdicts differ, the result is unknown, and names the --map entries that would settle it.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterator, Mapping, Sequence, Set
+from collections.abc import Hashable, Iterator, Sequence, Set
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
@@ -35,11 +37,12 @@ _OK, _FAIL, _INFO = EventType.OK, EventType.FAIL, EventType.INFO
 
 
 class _Question(NamedTuple):
-    """Removals whose response has several meanings, the likeliest first."""
+    """A response that has several possible meanings, and the removals that returned it."""
 
     subject: str
     operations: Sequence[Operation]
     meanings: Sequence[str]
+    """Keys of `_MEANINGS`. The first and likeliest is always "absent"."""
     role: str
     text: str
     """The field that holds the response and its spelling, as --map names them."""
@@ -52,30 +55,39 @@ def check_empty_results(history: History, initial: Any, check: Check, *, redeliv
     added.update(map(canonical, initial or ()))
     removals = [op for op in operations if op.f in REMOVALS and op.completion is not None]
     role = "output" if "output" in mapping.fields else "value"
-    strays = [op for op in removals if _is_stray(op, added) and not mapping.meaning(role, spelling(_result(op)), op.f)]
-    changed = [*_unpack_batches(history, removals, strays, added, redelivers)]
-    strays = [op for op in strays if not isinstance(_result(op), list)]
-    changed += (_as(op, meaning) for op in strays if (meaning := _evident_meaning(op)))
-    unexplained = [op for op in strays if op.outcome is _OK and not _evident_meaning(op)]
+
+    rewritten: list[Event] = []
+    lists, unexplained = [], []
+    for op in removals:
+        if not _returns_non_element(op, added) or mapping.meaning(role, spelling(_result(op)), op.f):
+            continue
+        if meaning := _evident_meaning(op):
+            rewritten.append(_with_meaning(op, meaning))
+        elif op.outcome is _OK and isinstance(op.value, list):
+            lists.append(op)
+        elif op.outcome is _OK:
+            unexplained.append(op)
+    rewritten += _unpack_batches(history, removals, lists, added, redelivers)
+
     questions = list(_markers(unexplained, added, role))
     for question in _failures(removals, mapping, role):
         if redelivers and question.role != "type":  # it is no anomaly if an element stays hidden for a while
-            changed += (_as(op, "absent") for op in question.operations)
+            rewritten += [_with_meaning(op, "absent") for op in question.operations]
         else:
             questions.append(question)
-    return _check_each_meaning(history, changed, questions, check)
+    return _check_each_meaning(history, rewritten, questions, check)
 
 
 def _result(op: Operation) -> Any:
     return op.completion and op.completion.value
 
 
-def _is_stray(op: Operation, added: Set[Hashable]) -> bool:
+def _returns_non_element(op: Operation, added: Set[Hashable]) -> bool:
     """Returns True if a removal returned a value that nobody added."""
     return op.outcome is not _FAIL and _result(op) is not None and canonical(_result(op)) not in added
 
 
-def _as(op: Operation, meaning: str) -> Event:
+def _with_meaning(op: Operation, meaning: str) -> Event:
     """Returns a removal's completion, rewritten to have one of the `_MEANINGS`."""
     assert op.completion is not None
     if meaning in ("absent", "info"):
@@ -84,24 +96,26 @@ def _as(op: Operation, meaning: str) -> Event:
 
 
 def _evident_meaning(op: Operation) -> str | None:
+    """Returns the meaning of a result that is a word, such as "empty" or "timeout"."""
     if op.outcome is _INFO:  # Jepsen's clients put the reason into the value
         return "info" if isinstance(_result(op), str) else None
-    if says_empty(_result(op)):
+    if not isinstance(op.value, list) and says_empty(op.value):
         return "absent"
     is_word = isinstance(op.value, str) and op.value.isalpha()
     return "info" if is_word and likely_meaning(spelling(op.value)) == "info" else None
 
 
 def _unpack_batches(
-    history: History, removals: Sequence[Operation], strays: Sequence[Operation], added: Set[Hashable], allowed: bool
+    history: History, removals: Sequence[Operation], lists: Sequence[Operation], added: Set[Hashable], allowed: bool
 ) -> Iterator[Event]:
-    """Rewrites removals that return lists, if the elements are not lists themselves."""
-    has_lists = any(isinstance(each, tuple) and each[0] == "array" for each in added)
-    lists = [op for op in strays if isinstance(_result(op), list) and op.outcome is _OK]
-    batches = [op for op in lists if not has_lists or all(canonical(each) in added for each in op.value)]
+    """Rewrites the removals that return `lists` of elements. Raises HistoryError for several, unless `allowed`."""
+    elements_are_lists = any(isinstance(each, tuple) and each[0] == "array" for each in added)
+    batches = [op for op in lists if not elements_are_lists or all(canonical(each) in added for each in op.value)]
     several = next((op for op in batches if len(op.value) > 1), None)
     if several is None:
-        yield from (replace(op.completion, value=next(iter(op.value), None)) for op in batches if op.completion)
+        for op in batches:
+            if op.completion:
+                yield replace(op.completion, value=op.value[0] if op.value else None)
     elif allowed:
         listed = {op.invoked for op in batches}
         for op in removals:
@@ -114,49 +128,52 @@ def _unpack_batches(
         )
 
 
-def _markers(strays: Sequence[Operation], added: Set[Hashable], role: str) -> Iterator[_Question]:
-    """A result that nobody added may be a marker if it is repeated, not positive, or unlike all elements."""
-    counts = Counter(canonical(op.value) for op in strays)
+def _markers(unexplained: Sequence[Operation], added: Set[Hashable], role: str) -> Iterator[_Question]:
+    """Yields the results that may be markers rather than corrupt elements.
+
+    Those are 0 and -1, and any value that is repeated or that looks unlike all elements."""
+    counts = Counter(canonical(op.value) for op in unexplained)
     if not 0 < len(counts) <= MAX_MARKERS:
         return
     shapes = {shape(str(each)) for each in added}
     for marker, count in counts.items():
         is_usual = marker in (0, -1)
         if is_usual or count > 1 or shape(str(marker)) not in shapes:
-            own = [op for op in strays if canonical(op.value) == marker]
+            own = [op for op in unexplained if canonical(op.value) == marker]
             meanings = ("absent", "ok") if is_usual else ("absent", "info", "ok")
             subject = f"a {own[0].f} that returns {value(own[0].value)}"
             yield _Question(subject, own, meanings, role, spelling(own[0].value))
 
 
 def _failures(removals: Sequence[Operation], mapping: FieldMap, role: str) -> Iterator[_Question]:
-    """A failure may stand for an empty queue if it says so, or if the file has no other way to say it."""
+    """Yields the failures that may stand for an empty queue: they say so, or the file has no other way to say it."""
     failed: dict[tuple[str, str], list[Operation]] = defaultdict(list)
     for op in removals:
         if op.outcome is _FAIL and op.completion:
-            error = op.completion.error
-            failed[("error", spelling(error)) if error else (role, spelling(op.completion.value))].append(op)
+            field, reason = ("error", op.completion.error) if op.completion.error else (role, op.completion.value)
+            failed[field, spelling(reason)].append(op)
+    has_null_results = any(op.value is None for op in removals if op.outcome is _OK)
+    has_no_other_way = len(failed) == 1 and "type" in mapping.fields and not has_null_results
     for (field, text), own in failed.items():
         f = own[0].f
+        is_mapped = any(scope.startswith(f"{f}:") for scope in mapping.values)
         if text and says_empty(text) and not mapping.meaning(field, text, f):
             yield _Question(f"a {f} that fails with {text!r}", own, ("absent", "fail"), field, text)
-        is_settled = any(scope.startswith(f"{f}:") for scope in mapping.values)
-        is_only_failure = not text and len(failed) == 1 and "type" in mapping.fields and not is_settled
-        if is_only_failure and all(op.value is not None for op in removals if op.outcome is _OK):
+        elif not text and has_no_other_way and not is_mapped:
             yield _Question(f"a {f} that fails without a reason", own, ("absent", "fail"), "type", "fail")
 
 
 def _check_each_meaning(
-    history: History, changed: Sequence[Event], questions: Sequence[_Question], check: Check
+    history: History, rewritten: Sequence[Event], questions: Sequence[_Question], check: Check
 ) -> list[Result]:
-    def check_with(meanings: Mapping[int, str]) -> list[Result]:
-        chosen = (_as(op, meanings.get(at, "absent")) for at, each in enumerate(questions) for op in each.operations)
-        return check(history.with_events([*changed, *chosen]))
-
-    results = check_with({})
-    for at, question in enumerate(questions):
+    """Checks the history with all questions answered "absent", and then with each other answer to one question."""
+    events = [*rewritten, *(_with_meaning(op, "absent") for question in questions for op in question.operations)]
+    results = check(history.with_events(events))
+    for question in questions:
         verdicts = {"absent": verdict_of(results)}
-        verdicts |= {meaning: verdict_of(check_with({at: meaning})) for meaning in question.meanings[1:]}
+        for meaning in question.meanings[1:]:
+            changed = [_with_meaning(op, meaning) for op in question.operations]
+            verdicts[meaning] = verdict_of(check(history.with_events([*events, *changed])))
         if len({*verdicts.values()}) > 1:
             answers = []
             for meaning, verdict in verdicts.items():

@@ -307,12 +307,10 @@ def infer_model(history: History) -> str:
 
 
 def _candidates(history: History) -> Sequence[str]:
+    """Returns the models that fit the names of a history's operations and, where those are ambiguous, their values."""
     functions = history.functions
-    if (
-        "txn" in functions
-        and functions <= {"txn", *MODELS["kafka"].functions}
-        and (models := _transaction_models(history))
-    ):
+    may_be_transactions = "txn" in functions and functions <= {"txn", *MODELS["kafka"].functions}
+    if may_be_transactions and (models := _transaction_models(history)):
         return models
     if functions == {"txn"} and isinstance(history.operations[0].invoke.value, dict):
         return ("etcd",)
@@ -323,7 +321,7 @@ def _candidates(history: History) -> Sequence[str]:
     if functions == {"add", "read"} and (models := _counter_or_set_models(history)):
         return models
     models = [name for name, model in MODELS.items() if functions <= {*model.functions}]
-    if not models and {"send", "poll"} <= functions:  # the model names the operation that it lacks
+    if not models and {"send", "poll"} <= functions:  # checking it then reports which operation is not supported
         return ("kafka",)
     return ("set",) if "remove" in functions and "set" in models else models
 
@@ -334,7 +332,7 @@ def _only_reads_return_lists(history: History) -> bool:
 
 
 def _is_register_with_get_and_put(history: History) -> bool:
-    """A history that the kv model fits, with its string values, is not."""
+    """Returns True if a history uses get and put, but has values or operations that the kv model does not accept."""
     functions, register = history.functions, MODELS["cas-register"]
     if not functions & {"get", "put"} or not functions <= {*register.functions, *register.rewrites}:
         return False

@@ -1,7 +1,12 @@
-"""Finds the choices that the fields with a role leave open. checkers/readings.py checks each combination.
+"""Finds out which values of a history file have several possible meanings, such as a status "error" on a read.
 
-Field names play no part here. An option is left out only if the data contradicts it, and a choice with one option is a
-conclusion. Every option consists of --map entries, and a choice that the user's entries settle is not raised.
+Each becomes a `Choice`, with one option per meaning, and checkers/readings.py checks each combination. An option
+consists of --map entries. It is left out only if the data contradicts it, and a choice with one option is simply
+applied. A choice that the user's own entries settle is not raised.
+
+This module covers the fields that have a role, and unused_fields.py the others. The lists that `Columns` (map_hints.py)
+provides have one entry per operation: `kinds` holds their names, and `informative` marks the reads that returned
+something that was written.
 """
 
 from __future__ import annotations
@@ -10,7 +15,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import cached_property, partial
+from functools import cached_property
 from itertools import compress, islice
 from operator import and_, eq
 from typing import Any, Final
@@ -60,8 +65,11 @@ class _FlagUse:
     unclear: dict[tuple[str, str], int]
     """The number of operations that completed without an error, although their flag is not true."""
     true_on: set[str]
+    """The operations whose flag is ever true."""
     with_results: set[tuple[str, str]]
+    """The pairs that occur on reads with results."""
     omits_false: bool
+    """True if the flag is either true or missing."""
     has_cas: bool
 
     @property
@@ -79,6 +87,11 @@ class _FlagUse:
 
 
 class Choices(Columns):
+    """`given` has only the user's entries of `mapping`.
+
+    `builtin` is true if the model is one of ours, so that the operations' meanings are known. `home_made` is true if
+    the file's format does not define its fields, as in CSV."""
+
     def __init__(self, table: Table, mapping: FieldMap, given: FieldMap, *, builtin: bool, home_made: bool) -> None:
         super().__init__(table, mapping)
         self._given, self._builtin, self._home_made = given, builtin, home_made
@@ -95,7 +108,8 @@ class Choices(Columns):
     def of_roles(self) -> Iterator[Choice]:
         """Yields the choices about the fields that have a role. Known formats define their errors and responses."""
         finders = {"status": self._statuses, "success": self._flags, "duration": self._rounding}
-        finders |= {"error": self._errors} if self._home_made else {}
+        if self._home_made:
+            finders["error"] = self._errors
         for role, find in finders.items():
             if role in self.mapping.fields:
                 yield from find()
@@ -110,13 +124,15 @@ class Choices(Columns):
         options = []
         for meaning in meanings:
             entry = f"{prefix}{role}.{spelled.get(meaning, meaning)}={as_pattern(text)}"
-            is_same = f in RETURNING and {meaning, meanings[0]} <= {"fail", "info"}
-            options.append(Option((entry,), _MEANINGS[meaning], meaning == "info" or is_same))
+            # A read without a result proves nothing, whether it failed or its outcome is unknown.
+            is_like_first = f in RETURNING and {meaning, meanings[0]} <= {"fail", "info"}
+            options.append(Option((entry,), _MEANINGS[meaning], lenient=meaning == "info" or is_like_first))
         name = self.mapping.fields[role]
         value = f"{name!r} = {text}" if text else f"a missing {name!r}"
         return Choice(f"what {value} means{f' for a {f}' if f else ''}", options)
 
     def _is_open(self, role: str, text: str, f: str | None = None) -> bool:
+        """Returns True if the user's entries give a value no meaning."""
         return self._given.meaning(role, text, f) is None
 
     @cached_property
@@ -149,21 +165,24 @@ class Choices(Columns):
         return meaning in ("ok", "null") or (role == "error" and bool(_NO_ERROR.fullmatch(text)))
 
     def _stated(self, role: str, text: str) -> str | None:
+        """Returns the meaning that the user's entries or the standard vocabulary give to a value."""
         return self._given.meaning(role, text) or VOCABULARY.get(role, OUTCOMES).get(text)
 
     @cached_property
     def _has_few_results(self) -> bool:
-        """A failed read may keep a value from before, so a few results do not show which outcome is the good one."""
+        """True if too few reads have results to show which outcome is success. A failed one may keep an old value."""
         return sum(self.informative) < MIN_EVIDENCE
 
     def _statuses(self) -> Iterator[Choice]:
+        """Yields a choice for each status that we do not know, and for each failure that may mean a missing key."""
         texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("status", "error"))
         distinct = {*texts} - {""}
         good, on_updates = {*compress(texts, self.informative)}, {*compress(texts, self.is_update)}
-        for text in sorted(distinct & {"fail", "failed", "error"} - on_updates - good):
-            if self._home_made and self._may_be_absent:
-                is_explained = all(compress(errors, (each == text for each in texts)))
-                if self._is_open("status", text) and not is_explained:
+        if self._home_made and self._may_be_absent:
+            only_on_empty_reads = distinct - on_updates - good
+            for text in sorted(only_on_empty_reads & {"fail", "failed", "error"}):
+                has_error_texts = all(error for status, error in zip(texts, errors, strict=True) if status == text)
+                if self._is_open("status", text) and not has_error_texts:
                     yield self._choice("status", text, [OUTCOMES[text], "absent"])
         unknown = sorted(text for text in distinct if self._stated("status", text) is None)
         if self._has_type:  # a status that we do not know matters only if it may contradict the type ok
@@ -215,10 +234,14 @@ class Choices(Columns):
 
     def _flag_use(self) -> _FlagUse:
         texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("success", "error"))
-        no_error = {*compress(errors, self.informative), *filter(partial(self._is_success, "error"), {*errors})}
+        no_error = {
+            *compress(errors, self.informative),
+            *(text for text in {*errors} if self._is_success("error", text)),
+        }
         stated = {text: self._stated("success", text) for text in {*texts}}
         pairs = [*zip(self.kinds, texts, strict=True)]
-        answered = Counter(compress(pairs, map(min, self.completed, map(no_error.__contains__, errors))))
+        rows = zip(pairs, self.completed, errors, strict=True)
+        answered = Counter(pair for pair, is_complete, error in rows if is_complete and error in no_error)
         return _FlagUse(
             unclear={(f, text): n for (f, text), n in answered.items() if f and stated[text] in ("false", None)},
             true_on={f for f, text in {*pairs} if stated[text] == "true"},
@@ -275,32 +298,41 @@ class Choices(Columns):
             yield from (self._choice("error", pattern, ["info", "absent"], f) for f in reads)
 
     def _placeholders(self) -> Iterator[Choice]:
-        """A response that nobody wrote may be a word for a timeout or for a missing key."""
+        """Yields a choice for each response that nobody wrote, which may stand for a timeout or for a missing key."""
         role = self.result_role
         if role is None or not self.is_register:
             return
-        responses = compress(self.field(self.mapping.fields.get("output")), self.is_update)
-        found = {*self._unwritten, *responses} - self.written - {None, "", 0, True}
         written = [*map(str, islice(self.written, SAMPLE_SIZE))]
-        objects = self._unwritten if any(self.informative) and not any(each[:1] in "[{" for each in written) else ()
-        texts = {
+        responses = self._unwritten_responses(written)
+        if len(responses) > MAX_OUTCOMES:
+            return
+        shapes, longest = {*map(shape, written)}, max(map(len, written), default=0)
+        for text, example in sorted(responses.items()):
+            if not self._is_open(role, text):
+                continue
+            is_unlike_values = shape(example) not in shapes or len(text) > 2 * longest + 1
+            likely = None if text.isdecimal() else likely_meaning(text)
+            if likely in ("info", "absent"):
+                yield self._choice(role, text, [likely])
+            elif likely == "fail":
+                yield self._choice(role, text, ["fail", "info"])
+            elif likely is None and any(self.informative) and is_unlike_values:
+                literal = Option((f"{role}.ok={as_pattern(text)}",), "the system returned it")
+                others = self._choice(role, text, ["absent", "info"])
+                yield Choice(others.subject, [literal, *(each._replace(lenient=True) for each in others.options)])
+
+    def _unwritten_responses(self, written: Sequence[str]) -> dict[str, str]:
+        """Returns an example, by pattern, of each text or -1 that an operation returned although nothing wrote it."""
+        of_updates = compress(self.field(self.mapping.fields.get("output")), self.is_update)
+        found = {*self._unwritten, *of_updates} - self.written - {None, "", 0, True}
+        # A list or an object from a read is a placeholder only if the real values are neither.
+        has_only_scalars = any(self.informative) and not any(each[:1] in "[{" for each in written)
+        objects = self._unwritten if has_only_scalars else ()
+        return {
             _template(spelling(each)): str(each)
             for each in found
             if each == -1 or (isinstance(each, str) and (each[0] not in "[{" or each in objects))
         }
-        shapes, longest = {*map(shape, written)}, max(map(len, written), default=0)
-        if len(texts) <= MAX_OUTCOMES:
-            for text in sorted(filter(partial(self._is_open, role), texts)):
-                is_odd = shape(texts[text]) not in shapes or len(text) > 2 * longest + 1
-                likely = likely_meaning(text) if not text.isdecimal() else None
-                if likely in ("info", "absent"):
-                    yield self._choice(role, text, [likely])
-                elif likely == "fail":
-                    yield self._choice(role, text, ["fail", "info"])
-                elif likely is None and any(self.informative) and is_odd:
-                    literal = Option((f"{role}.ok={as_pattern(text)}",), "the system returned it")
-                    others = self._choice(role, text, ["absent", "info"])
-                    yield Choice(others.subject, [literal, *(each._replace(lenient=True) for each in others.options)])
 
     @property
     def _succeeded_reads(self) -> Iterator[bool]:
@@ -309,32 +341,37 @@ class Choices(Columns):
         return map(and_, reads, self._succeeded) if has_outcomes else reads
 
     def _rounding(self) -> Iterator[Choice]:
-        """A duration in whole units may have been rounded down. It certainly was if the times are finer."""
-        if "round" not in self._given.settings:
-            exact, down = ("round=none",), ("round=down",)
-            times, step = row_times(self.table, self.mapping), row_times(self.table, self.mapping.extended(down))
-            unit = next((abs(a - b) for a, b in zip(times, step, strict=True) if a and b and a != b), 1)
-            known = [time for time in times if time is not None]
-            options = [Option(exact, "they are exact"), Option(down, "they were cut to whole units", lenient=True)]
-            is_coarse = any((time - known[0]) % unit for time in known)
-            yield Choice("whether the durations were rounded", options[is_coarse:])
+        """Yields whether durations in whole units were rounded down. They certainly were if the times are finer."""
+        if "round" in self._given.settings:
+            return
+        exact = Option(("round=none",), "they are exact")
+        rounded = Option(("round=down",), "they were cut to whole units", lenient=True)
+        times, widened = (
+            row_times(self.table, self.mapping),
+            row_times(self.table, self.mapping.extended(rounded.entries)),
+        )
+        unit = next((abs(a - b) for a, b in zip(times, widened, strict=True) if a and b and a != b), 1)
+        known = [time for time in times if time is not None]
+        has_finer_times = any((time - known[0]) % unit for time in known)
+        yield Choice("whether the durations were rounded", [rounded] if has_finer_times else [exact, rounded])
 
     def _ties(self) -> Iterator[Choice]:
-        """Only the lines order a client's instant operations, and lines that are not oldest first prove no order."""
+        """Yields a choice if a client has several operations at one instant, and its rows are not oldest first.
+
+        Only the lines can order such operations, and they might then be newest first."""
         process, start, end = (self.field(self.mapping.fields.get(role)) for role in ("process", "start", "end"))
-        if "duration" in self.mapping.fields:
-            start = start if "start" in self.mapping.fields else end
-        elif sum(map(eq, start, end)) < 2:
+        if "duration" not in self.mapping.fields and sum(map(eq, start, end)) < 2:  # a shortcut for most files
             return
-        times, size = row_times(self.table, self.mapping), len(start)
-        instants = Counter(compress(zip(process, times, strict=False), map(eq, times, times[size:])))
+        times = row_times(self.table, self.mapping)
+        starts, ends = times[: len(process)], times[len(process) :]
+        instants = Counter(compress(zip(process, starts, strict=True), map(eq, starts, ends)))
         latest: dict[Any, int] = {client: 0 for (client, _), number in instants.items() if number > 1}
-        for client, time in zip(process, times, strict=False):
+        for client, time in zip(process, starts, strict=True):
             if client in latest and time is not None:
                 if time < latest[client]:
-                    options = [Option(("ties=reversed",), "later ones come first")]
-                    options.append(Option(("ties=lines",), "they are in the order in which they ran"))
-                    yield Choice("the order of a client's rows with equal times", options)
+                    reverse = Option(("ties=reversed",), "later ones come first")
+                    forward = Option(("ties=lines",), "they are in the order in which they ran")
+                    yield Choice("the order of a client's rows with equal times", [reverse, forward])
                     return
                 latest[client] = time
 

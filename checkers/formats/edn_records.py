@@ -28,7 +28,8 @@ def transcode_large(data: bytes) -> bytes | None:
     reject_large(data)
     if len(data) < MIN_TRANSCODED_BYTES or (first := _FIRST_LINE.match(data)) is None:
         return None
-    begin, end = len(first[1]), data.rfind(b"]") if first[1] else len(data)
+    is_vector = bool(first[1])  # the maps may be enclosed in [ and ]
+    begin, end = (1, data.rfind(b"]")) if is_vector else (0, len(data))
     if end < 0 or data[end + 1 :].strip():
         return None
     import numpy as np
@@ -42,7 +43,7 @@ def transcode_large(data: bytes) -> bytes | None:
         begin, size = transcode_lines(source, begin, end, target[written:], MAX_EVENT_BYTES)
         pieces.append(target[written : written + size].data)
         written += size
-        if begin < end:
+        if begin < end:  # the compiled loop stopped at a line that it cannot handle
             line_end = data.find(b"\n", begin, end) + 1 or end
             if (line := _transcode_in_python(data[begin:line_end])) is None:
                 return None

@@ -38,7 +38,7 @@ def jepsen_edn(history: History, *, key: str | None = None) -> Iterator[bytes]:
     keys = {operation.key for operation in history.operations}
     if key is not None and key not in keys:
         raise HistoryError(1, f"the history has no operations on key {key!r}")
-    keyed = key is None and keys != {None} and len(keys) > 1
+    keyed = key is None and len(keys) > 1
     separator = b"["
     for event in history.events:
         if key is None or event.process == NEMESIS or event.key == key:
@@ -67,7 +67,9 @@ def _line(history: History, event: Event, keyed: bool, mismatched: bool) -> byte
 
 def _with_bare_nil(value: Any) -> Any:
     """Writes null as plain nil rather than :nil, so that nil reads stay as ambiguous as in the original file."""
-    return [*map(_with_bare_nil, value)] if isinstance(value, list) else None if value is NIL_KEYWORD else value
+    if isinstance(value, list):
+        return [*map(_with_bare_nil, value)]
+    return None if value is NIL_KEYWORD else value
 
 
 def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:

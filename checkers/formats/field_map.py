@@ -8,6 +8,9 @@
     ignore=shard           the field `shard` does not affect the verdict
     unit=ms                one of the SETTINGS
 
+A *role* is what a field holds, such as `process` or `status`. A *spelling* is a value as normalized text. A *scope* is
+a role, or `operation:role` for one kind of operation. In an entry, `ours` is the left side and `theirs` the right.
+
 This module has all the names and values that are recognized without --map. No decoder interprets a field itself.
 """
 
@@ -157,10 +160,11 @@ class FieldMap:
             _append_once(self.more_keys, name)
 
     def _add_value(self, scope: str, meaning: str, theirs: str) -> None:
-        role = scope.rpartition(":")[2]
+        role = _role_of_scope(scope)
         if role not in ROLES or (role == "f" and scope != role):
             raise _no_such_entry(scope, role)
-        meanings = [*dict.fromkeys((OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})).values())]
+        vocabulary = OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})
+        meanings = list(dict.fromkeys(vocabulary.values()))
         meanings += ["absent", "null"] if role in ("status", "success", *OUTCOME_CARRIERS) else ["null"]
         if role != "f" and meaning not in meanings:
             raise BadOption(f"--map: {role} has no value {meaning!r}: {suggest(meaning, meanings)}")
@@ -205,7 +209,7 @@ class FieldMap:
         return entries | ({"ignore": [*self.ignored]} if self.ignored else {})
 
     def _scopes(self, role: str) -> list[str]:
-        return [scope for scope in self.values if scope.rpartition(":")[2] == role]
+        return [scope for scope in self.values if _role_of_scope(scope) == role]
 
     @property
     def key_fields(self) -> list[str]:
@@ -241,6 +245,7 @@ class FieldMap:
         """Returns a copy in which the remaining roles have the fields that are named after them."""
         free = self.unused(names)
         fields = dict(self.fields)
+        # If several fields suggest a role, its exact name wins, then a synonym, and then a member such as `req.key`.
         for name in sorted(free, key=lambda name: (_letters(name) not in ROLES, not _own_role(name))):
             if role := role_of(name):
                 fields.setdefault(role, name)
@@ -262,9 +267,11 @@ class FieldMap:
             return []
         column = table.hashable(self.fields[role])
         if scopes == [role]:
-            return [*map({each: self.meaning(role, spelling(each)) for each in {*column}}.__getitem__, column)]
-        pairs = [*zip(self.column(table, "f"), column, strict=True)]
-        return [*map({(f, each): self.meaning(role, spelling(each), f) for f, each in {*pairs}}.__getitem__, pairs)]
+            by_value = {value: self.meaning(role, spelling(value)) for value in set(column)}
+            return [by_value[value] for value in column]
+        pairs = list(zip(self.column(table, "f"), column, strict=True))
+        by_pair = {(f, value): self.meaning(role, spelling(value), f) for f, value in set(pairs)}
+        return [by_pair[pair] for pair in pairs]
 
     def column(self, table: Table, role: str) -> list[Any]:
         """Returns the meanings of a role's values, and adds the spellings that it translated to this mapping.
@@ -273,23 +280,26 @@ class FieldMap:
         if role not in self.fields or (role != "f" and role not in VOCABULARY):
             return self._free_column(table, role)
         column = table.hashable(self.fields[role])
-        declared = self.declared(table, role) if self._scopes(role) not in ([], [role]) else []
-        undeclared = (value for value, each in zip(column, declared, strict=True) if not each) if declared else column
-        meanings: dict[Any, Any] = {}
-        for value in dict.fromkeys(undeclared):
-            text = spelling(value)
-            meaning = self.meaning(role, text) or VOCABULARY.get(role, {}).get(text)
-            if meaning is None and role == "f" and isinstance(value, str):
-                meaning = self.operation_name(value)
-            if meaning is not None and meaning.lower() != text:
-                self.values.setdefault(role, {})[text] = meaning
-            elif meaning is None and text:
-                why = f"{self.fields[role]!r} has the unrecognized value {short_repr(value)}"
-                raise HistoryError(table.lines[column.index(value)], why)
-            meanings[value] = None if meaning == "null" else meaning
-        if declared:
-            return [None if each == "null" else each or meanings[v] for v, each in zip(column, declared, strict=True)]
-        return [*map(meanings.__getitem__, column)]
+        if self._scopes(role) in ([], [role]):  # no meaning depends on the operation
+            meanings = {value: self._translate(table, role, value) for value in dict.fromkeys(column)}
+            return [meanings[value] for value in column]
+        rows = list(zip(column, self.declared(table, role), strict=True))
+        undeclared = dict.fromkeys(value for value, declared in rows if not declared)
+        meanings = {value: self._translate(table, role, value) for value in undeclared}
+        return [None if declared == "null" else declared or meanings[value] for value, declared in rows]
+
+    def _translate(self, table: Table, role: str, value: Any) -> str | None:
+        """Returns the meaning of one value, and records it in this mapping if it is spelled differently."""
+        text = spelling(value)
+        meaning = self.meaning(role, text) or VOCABULARY.get(role, {}).get(text)
+        if meaning is None and role == "f" and isinstance(value, str):
+            meaning = self.operation_name(value)
+        if meaning is not None and meaning.lower() != text:
+            self.values.setdefault(role, {})[text] = meaning
+        elif meaning is None and text:
+            line = table.lines[table.hashable(self.fields[role]).index(value)]
+            raise HistoryError(line, f"{self.fields[role]!r} has the unrecognized value {short_repr(value)}")
+        return None if meaning == "null" else meaning
 
     def _free_column(self, table: Table, role: str) -> list[Any]:
         """Returns a role's values, without those that stand for an outcome or for null."""
@@ -310,6 +320,10 @@ class FieldMap:
         """Returns the unit that the name of a time field ends with, or else the one that the user gave."""
         match = re.search(r"([num]s|(?<=_)s)$", normal_name(self.fields.get(role, "")))
         return UNITS_NS.get(match[1] if match else self.settings.get("unit", ""))
+
+
+def _role_of_scope(scope: str) -> str:
+    return scope.rpartition(":")[2]
 
 
 def _append_once(items: list[Any], item: Any) -> None:
@@ -337,7 +351,9 @@ def likely_meaning(text: str) -> str | None:
 
 
 def role_of(name: str) -> str | None:
-    """Returns the role that a field has by default. A member has its own, unless its parent is on the other side."""
+    """Returns the role that a field has by default.
+
+    A member such as `req.key` has the role of its last part, unless it contradicts the parent, as in `output.key`."""
     parent, _, member = name.rpartition(".")
     if (role := _own_role(name)) or not parent:
         return role
@@ -384,18 +400,19 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
                 f"--map {role} does not apply to a file with one record per {'operation' if rows else 'event'}."
             )
         fields.pop(role, None)
-    if "read" not in given.fields.keys() | given.values.keys() and spellings(table, fields.get("read")).isdisjoint(
-        READ_MODES
-    ):
+    has_read_modes = not spellings(table, fields.get("read")).isdisjoint(READ_MODES)
+    if not has_read_modes and "read" not in given.fields and "read" not in given.values:
         fields.pop("read", None)  # other tools use this name for other things
     _settle_ambiguous_names(table, given, fields, rows=rows)
     if "offset" in fields:
         _settle_log_fields(table, given, mapping)
-    for role in {scope.rpartition(":")[2] for scope in given.values} - fields.keys():
-        raise BadOption(f"--map translates values of {role}, but no field has that role: add {role}=FIELD.")
+    for role in map(_role_of_scope, given.values):
+        if role not in fields:
+            raise BadOption(f"--map translates values of {role}, but no field has that role: add {role}=FIELD.")
     if fields.keys() >= {"start", "end", "duration"}:
         raise BadOption("--map duration does not apply to a file with both start and end times.")
-    _match_outcomes(table, mapping)
+    _match_flag_synonyms(table, mapping)
+    _reject_misspelled_outcomes(table, mapping)
     return mapping
 
 
@@ -427,29 +444,40 @@ def _settle_log_fields(table: Table, given: FieldMap, mapping: FieldMap) -> None
                 mapping.add("key", name)
 
 
-def _match_outcomes(table: Table, mapping: FieldMap) -> None:
-    """Applies an entry for 0 to a file that writes false, and so on for all flags.
-
-    Raises BadOption if another entry matches nothing, and may have been meant for a value with a default meaning."""
+def _match_flag_synonyms(table: Table, mapping: FieldMap) -> None:
+    """Applies an entry for the value 0 to a file that writes false instead, and so on for all flags."""
     for scope, text in absent_values(table, mapping):
-        role = scope.rpartition(":")[2]
-        given, defaults = mapping.values[scope], VOCABULARY.get(role, {})
-        others = sorted(spellings(table, mapping.fields[role]) & defaults.keys() - given.keys())
+        others = _unmapped_standard_values(table, mapping, scope)
         if synonyms := [each for each in others if text in FLAGS and FLAGS.get(each) == FLAGS[text]]:
+            given = mapping.values[scope]
             given |= dict.fromkeys(synonyms, given.pop(text))
-    for role, text in (each for each in absent_values(table, mapping) if each[0] in VOCABULARY):
-        given, defaults = mapping.values[role], VOCABULARY[role]
-        for each in sorted(spellings(table, mapping.fields[role]) & defaults.keys() - given.keys()):
-            if role in ("type", "status", "success") and defaults[each] not in (given[text], "invoke", "ok", "true"):
+
+
+def _reject_misspelled_outcomes(table: Table, mapping: FieldMap) -> None:
+    """Raises BadOption if an entry matches nothing, and may have been meant for a value with a default meaning."""
+    for role, text in absent_values(table, mapping):
+        if role not in ("type", "status", "success"):
+            continue
+        meaning = mapping.values[role][text]
+        for other in _unmapped_standard_values(table, mapping, role):
+            default = VOCABULARY[role][other]
+            if default not in (meaning, "invoke", "ok", "true"):
                 raise BadOption(
-                    f"--map: {mapping.fields[role]!r} is never {text!r}, but it is {each!r}: add "
-                    f"{role}.{given[text]}={each} if you meant that value, or else {role}.{defaults[each]}={each}."
+                    f"--map: {mapping.fields[role]!r} is never {text!r}, but it is {other!r}: add "
+                    f"{role}.{meaning}={other} if you meant that value, or else {role}.{default}={other}."
                 )
+
+
+def _unmapped_standard_values(table: Table, mapping: FieldMap, scope: str) -> list[str]:
+    """Returns the spellings in the file that have a default meaning, and no entry in this scope."""
+    role = _role_of_scope(scope)
+    standard = spellings(table, mapping.fields[role]) & VOCABULARY.get(role, {}).keys()
+    return sorted(standard - mapping.values[scope].keys())
 
 
 def absent_values(table: Table, mapping: FieldMap) -> list[tuple[str, str]]:
     """Returns the scope and spelling of each mapped value that never occurs."""
-    found = {scope: spellings(table, mapping.fields[scope.rpartition(":")[2]]) for scope in mapping.values}
+    found = {scope: spellings(table, mapping.fields[_role_of_scope(scope)]) for scope in mapping.values}
     return [
         (scope, text)
         for scope, given in mapping.values.items()

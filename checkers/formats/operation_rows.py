@@ -46,22 +46,27 @@ def row_records(
         invocations, completions, intervals = invocations[::-1], completions[::-1], intervals[::-1]
     timeline = interleave(intervals, own_order=not doubt_order)
     for at, is_end, process in timeline.endpoints:
-        records.append(completions[at] if is_end else invocations[at])
-        records[-1].process = process
+        record = completions[at] if is_end else invocations[at]
+        record.process = process
+        records.append(record)
     return sorted(records, key=attrgetter("time")), timeline._replace(endpoints=[]), remark
 
 
 def _split_off_invocation(row: Record, argument: Any, start: int, keyed: bool, has_output: bool) -> Record:
     """Returns a row's invocation, and leaves its completion in the row."""
-    is_record = row.f == "poll" and "log_index" in (row.extra or ())  # its value and offset are the result
-    if argument is None and row.f not in RETURNING and not is_record:
-        argument, row.value = row.value, None if has_output else row.value
+    is_poll_with_offset = row.f == "poll" and "log_index" in (row.extra or ())  # its value and offset are the result
+    if argument is None and row.f not in RETURNING and not is_poll_with_offset:
+        argument = row.value
+        if has_output:
+            row.value = None
     elif argument is None and keyed and isinstance(row.value, list) and len(row.value) == 2:
         argument = [row.value[0], None]
     if row.value is None:
         row.value, row.output = row.output, None
-    row.error, extra = row.error or None, row.extra
+    row.error = row.error or None
     # On operations other than cas, `actual` can only be null padding, which the builder rejects.
-    if extra and (is_record or row.f == "cas"):
-        extra = {name: value for name, value in extra.items() if name != ("log_index" if is_record else "actual")}
+    extra = row.extra
+    if extra and (is_poll_with_offset or row.f == "cas"):
+        result_field = "log_index" if is_poll_with_offset else "actual"
+        extra = {name: value for name, value in extra.items() if name != result_field}
     return Record(row.line, row.process, "invoke", row.f, argument, row.key, time=start, extra=extra)

@@ -1,4 +1,10 @@
-"""Reads a file in any format by the same steps: decode it, map its fields to meanings, and validate the events."""
+"""Reads a file in any format by the same steps: decode it, map its fields to meanings, and validate the events.
+
+`read_format` decodes the file into a `Table`, unless the fast path in raftstorm.py applies. `_Interpretation` infers
+the mapping (field_map.py), collects what the file leaves open (choices.py), and builds the likeliest history.
+
+A file is *home-made* if its format does not define its fields, as in CSV. Only such a file needs most of the guessing.
+"""
 
 from __future__ import annotations
 
@@ -163,6 +169,7 @@ class _Interpretation:
         return ""
 
     def _first_reading(self) -> History:
+        """Returns the history with the likeliest option of every choice, and with remarks on what was not used."""
         mapping = deepcopy(self._mapping)
         declared = replace(deepcopy(mapping), fields=self._given.fields)
         absent = [f"{role}.{mapping.values[role][text]}={text}" for role, text in absent_values(self._clients, mapping)]
@@ -190,9 +197,8 @@ class _Interpretation:
         if not self._home_made:
             unused = [name for name in unused if name not in OWN_FIELDS - NATIVE_FIELDS.keys()]
             unused = [name for name in unused if may_matter(clients.values(name), keyed=not keys or name in OWN_FIELDS)]
-        if self._format == CONVERTED or not (
-            self._home_made or unused or mapping.fields.keys() & {"status", "success"}
-        ):
+        may_be_ambiguous = self._home_made or unused or mapping.fields.keys() & {"status", "success"}
+        if self._format == CONVERTED or not may_be_ambiguous:
             return None, []
         data = UnusedFields(clients, mapping, declared, builtin=self._builtin, home_made=self._home_made)
         return data, [*data.of_roles(), *data.of_unused(unused, keys=keys)]
@@ -241,6 +247,7 @@ class _Interpretation:
         return table.clients(fields.get("process"))
 
     def _read(self, entries: Sequence[str]) -> History:
+        """Builds the history with these further --map entries."""
         given = self._given.extended([*self._found, *entries])
         mapping, options = infer_map(self._clients, given), self._options.copy()
         if options.get("ignore_nil_reads") is None and any("absent" in each.values() for each in given.values.values()):
@@ -252,7 +259,9 @@ class _Interpretation:
         return apply_order(history.annotated(mapping=mapping.entries()), options.get("order"))
 
     def _doubt_results(self, history: History, data: Choices, holders: Sequence[str]) -> History:
-        """No read returns anything that was written, so its result is probably elsewhere, or in another form."""
+        """Handles a history in which no read returns anything that was written.
+
+        The results are probably in another form, or in one of the fields `holders`."""
         why = "no read returns anything that was written, so the file may have been misread"
         if holders and (option := self._suggestion()):
             ignore = self._given.option(*(f"ignore={name}" for name in holders))
@@ -274,8 +283,8 @@ class _Interpretation:
 
 def _build(format: str, table: Table, mapping: FieldMap, given: FieldMap, options: ReadOptions) -> History:
     if mapping.has_rows:
-        unset = format == "porcupine-json" and "process" not in given.fields  # Go writes 0 for an unset ClientId
-        unset = unset and spellings(table, mapping.fields.get("process")) == {"0"}
+        has_client_id = format == "porcupine-json" and "process" not in given.fields
+        unset = has_client_id and spellings(table, mapping.fields.get("process")) == {"0"}  # Go's default value
         keyed = bool(options.get("keyed"))
         records, timeline, remark = row_records(table, mapping, keyed=keyed, doubt_order=unset)
         clock = _settle_clock(format, records, table, mapping)
@@ -313,13 +322,15 @@ def _settle_clock(format: str, records: Sequence[Record], table: Table, mapping:
         return f"The times have no unit and are read as {unit} since 1970; --map unit=UNIT sets one."
     if is_jepsen:
         return ""
-    remark = "The times have no unit and are shown as {}; --map unit=UNIT sets one."
     if any(record.time and record.time >= EVENT_NS for record in records):
-        is_standard = name == "time" or format in ("porcupine-json", "etcd-report")
-        return "" if is_standard else remark.format("nanoseconds, or as seconds if they have fractions")
-    for record in records:
-        record.time = record.time and record.time * EVENT_NS
-    return remark.format("milliseconds")
+        if name == "time" or format in ("porcupine-json", "etcd-report"):
+            return ""
+        shown_as = "nanoseconds, or as seconds if they have fractions"
+    else:
+        shown_as = "milliseconds"
+        for record in records:
+            record.time = record.time and record.time * EVENT_NS
+    return f"The times have no unit and are shown as {shown_as}; --map unit=UNIT sets one."
 
 
 def _has_gaps(records: Sequence[Record]) -> bool:

@@ -55,28 +55,35 @@ class Record(msgspec.Struct, gc=False):
 
 
 def to_records(table: Table, mapping: FieldMap) -> list[Record]:
-    """Raises HistoryError for a value without a meaning, and for fields that contradict each other."""
+    """Returns one record per row. Raises HistoryError for a value without a meaning."""
     column = partial(mapping.column, table)
     processes, indexes = (_identifiers(column(role)) for role in ("process", "index"))
     types, names, values, keys, errors = map(column, ("type", "f", "value", "key", "error"))
     times, pair_keys = convert_times(table, mapping, "time"), table.values("independent/key")
     columns = (processes, types, names, values, keys, errors, indexes, times, column("output"), pair_keys)
     records = [*map(Record, table.lines, *columns)]
-    unmapped = table.columns.keys() & NATIVE_FIELDS.keys() - {*mapping.fields.values()}
+    for name, extra_column in _extra_columns(table, mapping).items():
+        shared: dict[str, dict[str, Any]] = {}  # a dictionary for each record would double its size
+        for record, value in zip(records, extra_column, strict=False):
+            if value is not UNSET and isinstance(value, NATIVE_FIELDS.get(name, object)):
+                extra = {name: value == "true" if name == "final" else value}
+                if type(value) is str:
+                    extra = shared.setdefault(value, extra)
+                record.extra = record.extra | extra if record.extra else extra
+    return records
+
+
+def _extra_columns(table: Table, mapping: FieldMap) -> dict[str, list[Any]]:
+    """Returns the columns for `Record.extra`, with UNSET for a missing value."""
+    column = partial(mapping.column, table)
+    unmapped = (table.columns.keys() & NATIVE_FIELDS.keys()) - {*mapping.fields.values()}
     extras = {name: table.columns[name] for name in unmapped}
     extras |= {role: [each or UNSET for each in column(role)] for role in mapping.fields.keys() & {"read", "final"}}
     if mapping.fields.keys() & {"offset", "rewind"}:
         rows = zip(_identifiers(column("offset")), column("rewind"), strict=True)
         extras["log_index"] = [0 if rewinds == "true" else offset for offset, rewinds in rows]
     extras["actual"] = table.columns.get(mapping.fields.get("actual", ""), [])  # here null is a value
-    for name, found in extras.items():
-        shared: dict[str, dict[str, Any]] = {}  # a dictionary for each record would double its size
-        for record, value in zip(records, found, strict=False):
-            if value is not UNSET and isinstance(value, NATIVE_FIELDS.get(name, object)):
-                extra = {name: value == "true" if name == "final" else value}
-                extra = shared.setdefault(value, extra) if type(value) is str else extra
-                record.extra = record.extra | extra if record.extra else extra
-    return records
+    return extras
 
 
 def _identifiers(column: list[Any]) -> list[Any]:
@@ -84,7 +91,8 @@ def _identifiers(column: list[Any]) -> list[Any]:
     if (types := {*map(type, column)}) <= {int, type(None)}:
         return column
     if types == {str}:
-        return [*map({each: _identifier(each) for each in {*column}}.__getitem__, column)]
+        converted = {each: _identifier(each) for each in set(column)}
+        return [converted[each] for each in column]
     return [each if type(each) is int else _identifier(each) for each in column]
 
 
@@ -127,15 +135,20 @@ def row_times(table: Table, mapping: FieldMap) -> list[int | None]:
 
 
 def _widened(times: Sequence[Any], processes: Sequence[Any], step: int, sign: int) -> list[int | None]:
-    """Lengthens each duration by a step, but not into the neighboring operation of the same client."""
-    known, derived = times[: len(processes)], [*times[len(processes) :]]
+    """Lengthens each duration by a step, but not into the neighboring operation of the same client.
+
+    `times` has the recorded times, followed by those derived from the durations. `sign` is 1 if the latter are ends."""
+    recorded, derived = times[: len(processes)], [*times[len(processes) :]]
     neighbors: dict[Any, int] = {}
-    for row in sorted(range(len(known)), key=known.__getitem__, reverse=sign > 0):
+    for row in sorted(range(len(recorded)), key=recorded.__getitem__, reverse=sign > 0):
+        process = processes[row]
         if derived[row] is not None:
-            room = sign * (neighbors[processes[row]] - derived[row]) if processes[row] in neighbors else -1
-            derived[row] = max(0, derived[row] + sign * (min(step, max(0, room - 1)) if room >= 0 else step))
-        if processes[row] is not None:
-            neighbors[processes[row]] = known[row]
+            extension = step
+            if process in neighbors and (gap := sign * (neighbors[process] - derived[row])) >= 0:
+                extension = min(step, max(0, gap - 1))
+            derived[row] = max(0, derived[row] + sign * extension)
+        if process is not None:
+            neighbors[process] = recorded[row]
     return derived
 
 
@@ -155,7 +168,7 @@ def find_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -
             arguments[at] = [old, new]
             if record.value == new and not is_response:
                 record.value = None
-        elif record.f in ("write", "put") and old is arguments[at] is record.value is None:
+        elif record.f in ("write", "put") and old is None and arguments[at] is None and record.value is None:
             arguments[at] = new
         elif old is not None or new is not None:
             name = mapping.fields["new" if old is None else "expected"]
@@ -194,7 +207,10 @@ def _combine_outcomes(
         completed = (record.time is not None or not has_rows) and (flag == "true" or not record.error)
         if required and completed and not stated:
             raise HistoryError(record.line, "the outcome is empty, although other operations have one")
-        record.type = "info" if unknown == "true" or flag == "unknown" else stated or ("ok" if completed else "info")
+        if unknown == "true" or flag == "unknown":
+            record.type = "info"
+        else:
+            record.type = stated or ("ok" if completed else "info")
         if flag == "false":
             _apply_false_flag(record, mapping, is_stated=bool(stated))
 

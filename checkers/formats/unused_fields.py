@@ -1,7 +1,14 @@
-"""Finds what a field without a role may be: an outcome, a part of the key, the client or the clock.
+"""Guesses what the fields of a history file mean to which the mapping gives no role.
 
-If the file states no outcomes, a possibility is left out only if the data contradicts it.
-If it does, a possibility needs evidence: a word for a failure, or anomalies that all disappear under that reading.
+Such a field may be irrelevant, like `host`. It may also hold the outcome, a part of the key, the client or the time,
+and ignoring it could then give a wrong verdict. `UnusedFields.of_unused` returns a `Choice` for each field, with one
+option per possible meaning. checkers/readings.py checks the history with each, and asks the user if verdicts differ.
+
+If the file states no outcomes, a meaning is left out only if the data contradicts it. If it does state them, a meaning
+needs evidence: a word for a failure, or anomalies that all disappear with that meaning.
+
+The lists that `Columns` (map_hints.py) provides have one entry per operation. `kinds` holds the operations' names,
+`texts(name)` a field's values as text, and `informative` marks the reads that returned something that was written.
 """
 
 from __future__ import annotations
@@ -10,7 +17,6 @@ import re
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Sequence
 from itertools import compress, pairwise, repeat
-from operator import gt
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.formats.choices import MAX_OUTCOMES, SAMPLE_SIZE, Choices, as_pattern
@@ -28,27 +34,38 @@ _PLACES: Final = frozenset(
 
 
 class Group(NamedTuple):
-    """The operations of one kind that have one value in a field."""
+    """The operations named `f` whose value in the field under consideration is `text`."""
 
     f: str
     text: str
 
 
+class _Mixing(NamedTuple):
+    """Counts of the reads for which the key's latest update had another value in the field under consideration."""
+
+    total: int
+    saw_other: int
+    """They returned that update, which suggests that the field is no part of the key."""
+    saw_own: int
+    """They returned the latest update with their own value instead, which suggests that it is."""
+
+
 def may_matter(values: Sequence[Any], *, keyed: bool) -> bool:
-    """Returns False if an unused field of events in a known format cannot raise a choice."""
-    present = [each for each in values if not isinstance(each, list | dict | tuple | frozenset | None)]
-    distinct = {*present}
+    """Returns True if an unused field of a known format looks like an outcome, or like the key that the file lacks."""
+    scalars = [each for each in values if not isinstance(each, list | dict | tuple | frozenset | None)]
+    distinct = set(scalars)
     if len(distinct) <= MAX_OUTCOMES and _holds_outcomes({*map(spelling, distinct)}):
         return True
-    return not keyed and len(distinct) > 1 and 2 * len(distinct) < len(present) and 2 * len(present) >= len(values) + 1
+    is_on_most_events = len(scalars) > len(values) / 2
+    return not keyed and is_on_most_events and 1 < len(distinct) < len(scalars) / 2
 
 
 def _holds_outcomes(texts: set[str]) -> bool:
-    return any(likely_meaning(text) in ("fail", "info") for text in texts) or (bool(texts) and texts <= {"", *FLAGS})
+    return any(likely_meaning(text) in _NOT_OK for text in texts) or (bool(texts) and texts <= {"", *FLAGS})
 
 
 def _is_response(groups: Collection[Group]) -> bool:
-    """Returns True if only updates that can be refused depart from a field's usual value."""
+    """Returns True if a field is constant except on updates that can be refused, so that it may be their response."""
     usual = {group.text for group in groups if group.f not in (*CONDITIONAL, "acquire")}
     return len(usual) == 1 and any(group.text not in usual for group in groups)
 
@@ -57,73 +74,94 @@ class UnusedFields(Choices):
     def of_unused(self, names: Sequence[str], *, keys: bool) -> Iterator[Choice]:
         """Yields a choice for each field that may matter. Without `keys`, none may be part of the key."""
         for name in names:
-            values, options = self.field(name), [Option((f"ignore={name}",), "it does not matter")]
-            options += self._as_clock(name)
-            if (len({*values}) < len(values) or len(values) <= MAX_OUTCOMES) and not self._is_derived(values):
+            options = [Option((f"ignore={name}",), "it does not matter"), *self._as_clock(name)]
+            if self._may_group_operations(name):
                 if statuses := self._as_status(name):
                     yield Choice(f"what {short_repr(name)} means", statuses)
                     continue
-                options += [*(self._as_key(name) if keys else ()), *self._as_process(name), *self._as_outcome(name)]
+                if keys:
+                    options += self._as_key(name)
+                options += self._as_process(name)
+                options += self._as_outcome(name)
             if any(option.likeliest for option in options):
-                options.sort(key=lambda each: not each.likeliest)
-                options = [each._replace(lenient=False) for each in options]
+                # `lenient` is relative to the first option, which is no longer to ignore the field.
+                options.sort(key=lambda option: not option.likeliest)
+                options = [option._replace(lenient=False) for option in options]
             if len(options) > 1:
                 yield Choice(f"the unused field {short_repr(name)}", options)
 
+    def _may_group_operations(self, name: str) -> bool:
+        """Returns False for a field that is unique to each operation, or that follows from its other fields."""
+        values = self.field(name)
+        is_unique = len(set(values)) == len(values) and len(values) > MAX_OUTCOMES
+        return not (is_unique or self._is_duration(values) or self._is_length_of_value(values))
+
+    def _is_duration(self, values: Sequence[Any]) -> bool:
+        """Returns True if the values are the operations' durations in some unit, exactly or rounded."""
+        values, starts, ends = (column[:SAMPLE_SIZE] for column in (values, self.role("start"), self.role("end")))
+        numbers = [float(each) for each in values if re.fullmatch(r"[\d.e-]+", str(each))] if as_times(values) else []
+        if len(numbers) != len(starts) or not as_times(starts) or not as_times(ends):
+            return False
+        times = as_times([*starts, *ends])  # converted together, so that they get the same unit
+        durations = [end - start for start, end in zip(times, times[len(starts) :], strict=False)]
+        if len(durations) != len(numbers):
+            return False
+        for power in range(-3, 4):
+            error = max(abs(number - ns * 1000.0**power) for number, ns in zip(numbers, durations, strict=True))
+            if error < 1e-6 or (error <= 1 and len(set(numbers)) >= MIN_EVIDENCE):
+                return True
+        return False
+
+    def _is_length_of_value(self, values: Sequence[Any]) -> bool:
+        rows = zip(values, self.arguments, self.results, strict=True)
+        return all(spelling(size) == str(len(str(argument or result or ""))) for size, argument, result in rows)
+
+    # The field as the outcome
+
     def _as_status(self, name: str) -> list[Option]:
-        """A field is the status if all values are words or codes for outcomes, and only ok reads have results."""
+        """Returns options if all values are words or codes for outcomes, and only ok reads have results."""
         texts = self.texts(name)
-        likely = {text: likely_meaning(text) for text in sorted({*texts})}
-        if self._has_status or not {*likely.values()} <= {"ok", "absent", *_NOT_OK} or likely.keys() & FLAGS.keys():
+        meanings = {text: likely_meaning(text) for text in sorted(set(texts))}
+        are_outcomes = set(meanings.values()) <= {"ok", "absent", *_NOT_OK} and meanings.keys().isdisjoint(FLAGS)
+        on_results = {meanings[text] for text in compress(texts, self.informative)}
+        if self._has_status or not are_outcomes or on_results != {"ok"}:
             return []
-        if {likely[text] for text in compress(texts, self.informative)} != {"ok"}:
-            return []
-        stated = (f"status.{meaning}={as_pattern(text)}" for text, meaning in likely.items())
-        cautious = (f"status.{'ok' if each == 'ok' else 'info'}={as_pattern(text)}" for text, each in likely.items())
-        options = [Option((f"status={name}", *stated), "it is the outcome")]
-        if {"fail", "absent"} & {*likely.values()}:
-            options.append(Option((f"status={name}", *cautious), "those values mark unknown outcomes", lenient=True))
+        literal, cautious = [f"status={name}"], [f"status={name}"]
+        for text, meaning in meanings.items():
+            literal.append(f"status.{meaning}={as_pattern(text)}")
+            cautious.append(f"status.{'ok' if meaning == 'ok' else 'info'}={as_pattern(text)}")
+        options = [Option(tuple(literal), "it is the outcome")]
+        if cautious != literal:
+            options.append(Option(tuple(cautious), "those values mark unknown outcomes", lenient=True))
         return options
 
-    def _is_derived(self, values: Sequence[Any]) -> bool:
-        """Returns True for a field that holds each operation's duration in some unit, or the length of its value."""
-        sample = [as_times(each[:SAMPLE_SIZE]) for each in (values, *map(self.role, ("start", "end")))]
-        if all(sample):
-            both = as_times([*self.role("start")[:SAMPLE_SIZE], *self.role("end")[:SAMPLE_SIZE]])
-            spans = [end - start for start, end in zip(both, both[len(sample[0]) :], strict=False)]
-            numbers = [float(each) for each in values[:SAMPLE_SIZE] if re.fullmatch(r"[\d.e-]+", str(each))]
-            if len(numbers) == len(spans):
-                for scale in (1000.0**power for power in range(-3, 4)):
-                    errors = [abs(number - span * scale) for number, span in zip(numbers, spans, strict=True)]
-                    if max(errors) < 1e-6 or (max(errors) <= 1 and len({*numbers}) >= MIN_EVIDENCE):
-                        return True
-        pairs = zip(values, self.arguments, self.results, strict=True)
-        return all(spelling(size) == str(len(str(argument or result or ""))) for size, argument, result in pairs)
-
     def _as_outcome(self, name: str) -> Iterator[Option]:
-        """Any value may mark operations without effect, and any value may be the only one that marks success."""
+        """Yields an option for each value that may mark failures, and for each that may be the only mark of success."""
         sizes = self._group_sizes(name, self._succeeded)
         texts = sorted({group.text for group in sizes})
         is_identifier = len(texts) == len(self.kinds) and all(re.search("[0-9]", text) for text in texts)
         if len(texts) > MAX_OUTCOMES or (is_identifier and not _holds_outcomes({*texts})):
             return
-        is_doubted = not self._states_outcomes or self._contradicts_outcomes(name, sizes)
-        if not (is_doubted or self._is_flag_of_updates(name) or _is_response(sizes)):
+        doubts_outcomes = not self._states_outcomes or self._contradicts_outcomes(name, sizes)
+        if not (doubts_outcomes or self._is_flag_of_updates(name) or _is_response(sizes)):
             return
-        returned = {*compress(self.results, self.informative)}
-        seen = self._group_sizes(name, map(returned.__contains__, self.arguments))
+        returned = set(compress(self.results, self.informative))
+        seen = self._group_sizes(name, (argument in returned for argument in self.arguments))
         suspects = self._suspects(name, sizes, seen)
         for text in texts:
-            failed = [each for each in suspects if each.text == text and each.f not in RETURNING]
-            failed = [each for each in failed if seen[each] < MIN_EVIDENCE or likely_meaning(text) == "fail"]
+            updates = [group for group in suspects if group.text == text and group.f not in RETURNING]
+            # Updates whose values reads keep returning have had an effect, unless the field says otherwise outright.
+            failed = [group for group in updates if seen[group] < MIN_EVIDENCE or likely_meaning(text) == "fail"]
             if failed and likely_meaning(text) != "info":
                 meaning = f"{text or 'its absence'} marks operations without effect"
-                yield Option(_marks(name, "fail", failed), meaning, lenient=not is_doubted)
-        for unknown in self._unknown_outcomes(suspects, sizes) if is_doubted else ():
-            values = " or ".join(dict.fromkeys(group.text or "its absence" for group in unknown))
-            yield Option(_marks(name, "info", unknown), f"{values} marks unknown outcomes", lenient=True)
+                yield Option(_marks(name, "fail", failed), meaning, lenient=not doubts_outcomes)
+        if doubts_outcomes:
+            for unknown in self._unknown_outcomes(suspects, sizes):
+                values = " or ".join(dict.fromkeys(group.text or "its absence" for group in unknown))
+                yield Option(_marks(name, "info", unknown), f"{values} marks unknown outcomes", lenient=True)
 
     def _group_sizes(self, name: str, chosen: Iterable[bool]) -> Counter[Group]:
+        """Counts the `chosen` operations by their name and their value in a field."""
         sizes = Counter(compress(zip(self.kinds, self.texts(name), strict=True), chosen))
         return Counter({Group(f, text): size for (f, text), size in sizes.items() if f})
 
@@ -136,161 +174,213 @@ class UnusedFields(Choices):
         return _is_response(groups) or (self.is_register and all(self._succeeded) and self._is_flag_of_updates(name))
 
     def _is_flag_of_updates(self, name: str) -> bool:
+        """Returns True for a boolean field that varies, but not among the reads with results."""
         texts = self.texts(name)
-        return len({*texts}) > 1 and {*texts} <= {"", *FLAGS} and len({*compress(texts, self.informative)}) < 2
+        is_varying_flag = len(set(texts)) > 1 and set(texts) <= {"", *FLAGS}
+        return is_varying_flag and len(set(compress(texts, self.informative))) < 2
 
     def _suspects(self, name: str, sizes: Counter[Group], seen: Counter[Group]) -> list[Group]:
-        """Returns the groups that may not have succeeded."""
-        good = self._successful_values(name)
-        # A value that only one kind of update has may mark its success, so the values that it shares are in doubt too.
-        marked_kinds = {group.f for group in sizes if group.text not in good and group.f not in RETURNING}
+        """Returns the groups that may not have succeeded. `seen` counts the updates whose values were read."""
+        successful = self._successful_values(name)
+        # If a kind of update also has a value that no successful read has, that one may be what marks its success.
+        kinds_with_own_value = {group.f for group in sizes if group.text not in successful and group.f not in RETURNING}
 
         def is_suspect(group: Group) -> bool:
-            others = [size for each, size in sizes.items() if each.f == group.f and each != group]
             if likely_meaning(group.text) in _NOT_OK:
                 return True
             if likely_meaning(group.text) == "ok" and group.text not in FLAGS:
                 return False
-            if group.text in good:
-                is_usual = seen[group] >= MIN_EVIDENCE and sizes[group] > sum(others)
-                return group.f in marked_kinds and bool(others) and not is_usual
-            return bool(others) or self._may_all_have_failed(group, sizes, seen)
+            others_of_kind = sum(size for other, size in sizes.items() if other.f == group.f and other != group)
+            if not others_of_kind:
+                return group.text not in successful and self._may_all_have_failed(group, sizes, seen)
+            if group.text not in successful:
+                return True
+            is_usual = seen[group] >= MIN_EVIDENCE and sizes[group] > others_of_kind
+            return group.f in kinds_with_own_value and not is_usual
 
         return sorted(filter(is_suspect, sizes))
 
     def _may_all_have_failed(self, group: Group, sizes: Counter[Group], seen: Counter[Group]) -> bool:
-        """All operations of the group's kind have its value. Unless they may all have failed, it describes the kind."""
+        """Returns True if a value that all operations of one kind share may be a failure, rather than their name."""
         on_updates = {each.text for each in sizes if each.f not in RETURNING}
         if group.f in RETURNING:
             return len(on_updates) > 1 and group.text in on_updates
         if group.f in CONDITIONAL and group.text in FLAGS and _is_response(sizes):
             return True
-        may_be_answer = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
-        return may_be_answer and not seen[group] and not self._names_kind(group)
+        may_be_response = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
+        return may_be_response and not seen[group] and not _names_operation(group)
 
     def _successful_values(self, name: str) -> set[str]:
-        """Returns the values of reads with results. A few reads prove nothing about a flag or a word."""
+        """Returns the field's values on reads with results. A few reads prove nothing about a flag or a word."""
         texts = self.texts(name)
-        is_word = all(text in FLAGS or text.isalpha() for text in {*texts})
-        return set() if self._has_few_results and is_word else {*compress(texts, self.informative)}
+        is_word = all(text in FLAGS or text.isalpha() for text in set(texts))
+        return set() if self._has_few_results and is_word else set(compress(texts, self.informative))
 
     @staticmethod
     def _unknown_outcomes(suspects: Sequence[Group], sizes: Counter[Group]) -> Iterable[tuple[Group, ...]]:
-        """Returns the suspects that remain for each value that may stand for success, the most common value first."""
-        successes = dict.fromkeys(
-            group.text for group, _ in sizes.most_common() if likely_meaning(group.text) not in _NOT_OK
-        )
-        found = [tuple(each for each in suspects if each.text != text) for text in successes]
+        """Takes each value in turn to mean success, the most common first, and returns the suspects that remain."""
+        successes = [group.text for group, _ in sizes.most_common() if likely_meaning(group.text) not in _NOT_OK]
         if len({group.text for group in sizes}) == 1 or not successes:
-            found = [tuple(suspects)]
-        return dict.fromkeys(filter(None, found))
+            return [tuple(suspects)] if suspects else []
+        found = []
+        for success in successes:
+            remaining = tuple(group for group in suspects if group.text != success)
+            if remaining and remaining not in found:
+                found.append(remaining)
+        return found
 
-    @staticmethod
-    def _names_kind(group: Group) -> bool:
-        return group.text == str(group.f)[:1] or group.text.lstrip("/").startswith((str(group.f), *REGISTER))
+    # The field as a part of the key
+
+    def _as_key(self, name: str) -> list[Option]:
+        """Returns an option if the field splits the operations of a key, unless reads keep seeing across the split."""
+        texts = self.texts(name)
+        split_keys = list(zip(self.keys, texts, strict=True))
+        if not self._splits_keys(name, split_keys):
+            return []
+        starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(texts), SAMPLE_SIZE))
+        order = sorted(range(len(starts)), key=starts.__getitem__)
+        mixing = self._count_mixing(split_keys, order)
+        is_short = self._has_few_results if self.is_register else len(texts) <= MIN_EVIDENCE
+        numbers = as_times([texts[row] for row in order])
+        only_increases = bool(numbers) and numbers == sorted(numbers) and not is_short  # like a term or an epoch
+        if mixing.saw_other >= (2 if only_increases else MIN_EVIDENCE) and mixing.saw_other > 2 * mixing.saw_own:
+            return []
+        needs_evidence = self._states_outcomes and not is_short  # a short file has no room for any
+        if needs_evidence and self._is_one_shared_object(name, order):
+            return []
+        parts = (*self.mapping.key_fields, name)
+        # If well-mixed operations are valid as one object, they are one object. For a register, reads must show that.
+        is_well_mixed = (mixing.saw_other if self.is_register else mixing.total) >= MIN_EVIDENCE
+        option = Option(
+            entries=tuple(f"key={part}" for part in parts),
+            meaning="it is part of the key" if len(parts) > 1 else "it is the key",
+            lenient=needs_evidence or is_well_mixed,
+            likeliest=mixing.saw_own > max(4 * mixing.saw_other, 1 if needs_evidence else 0),
+        )
+        return [option]
+
+    def _splits_keys(self, name: str, split_keys: Sequence[tuple[Any, str]]) -> bool:
+        """Returns True if a field divides some key's operations in a way that could name separate objects."""
+        texts = set(self.texts(name))
+        if self.invocations and all(each is None for each in compress(self.table.values(name), self.invocations)):
+            return False  # a client knows the key when it invokes an operation
+        if len(set(split_keys)) == len(set(self.keys)):
+            return False
+        is_unique, is_flag = len(texts) == len(split_keys), texts <= {"", "true", "false"}
+        return not (is_unique or is_flag or self._describes_kind(name))
 
     def _describes_kind(self, name: str) -> bool:
         """Returns True if a field follows from the operation. In a short file, its values must also name operations."""
         groups = self._group_sizes(name, repeat(True))
-        return len(groups) == len(self.counts) and (all(map(self._names_kind, groups)) or not self._has_few_results)
+        return len(groups) == len(self.counts) and (all(map(_names_operation, groups)) or not self._has_few_results)
 
-    def _as_key(self, name: str) -> list[Option]:
-        """A field may be part of the key if it splits a key's operations, unless reads keep crossing its groups."""
-        texts = self.texts(name)
-        groups = [*zip(self.keys, texts, strict=True)]
-        if self.invocations and all(each is None for each in compress(self.table.values(name), self.invocations)):
-            return []
-        if len({*groups}) == len({*self.keys}) or len({*texts}) == len(groups) or self._describes_kind(name):
-            return []
-        if {*texts} <= {"", "true", "false"}:  # a flag names no object
-            return []
-        starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(groups), SAMPLE_SIZE))
-        order = sorted(range(len(starts)), key=starts.__getitem__)
-        mixed, crossed, stayed = self._crossings(groups, order)
-        numbers = as_times([texts[row] for row in order])
-        is_short = self._has_few_results if self.is_register else len(groups) <= MIN_EVIDENCE
-        is_counter = bool(numbers) and numbers == sorted(numbers) and not is_short
-        if crossed >= (2 if is_counter else MIN_EVIDENCE) and crossed > 2 * stayed:
-            return []
-        needs_evidence = self._states_outcomes and not is_short  # a short file has no room for any
-        if needs_evidence and self._rarely_collides(name, order):
-            return []
-        parts = (*self.mapping.key_fields, name)
-        # Well-mixed groups that pass as one object are one object. Of a register, reads must show the mixing.
-        lenient = needs_evidence or (crossed if self.is_register else mixed) >= MIN_EVIDENCE
-        meaning = "it is part of the key" if len(parts) > 1 else "it is the key"
-        likeliest = stayed > max(4 * crossed, 1 if needs_evidence else 0)
-        return [Option(tuple(f"key={each}" for each in parts), meaning, lenient, likeliest)]
-
-    def _crossings(self, groups: Sequence[tuple[Any, str]], order: Iterable[int]) -> tuple[int, int, int]:
-        """Counts the reads that follow another group's update, those that saw it, and those that saw their own."""
-        latest: dict[Any, Any] = {}  # key or group -> the row of its latest update
-        mixed = crossed = stayed = 0
+    def _count_mixing(self, split_keys: Sequence[tuple[Any, str]], order: Iterable[int]) -> _Mixing:
+        """Goes through the rows in this order. `split_keys` has each row's key and its value in the field."""
+        update_of_key: dict[Any, int] = {}
+        update_of_split_key: dict[tuple[Any, str], int] = {}
+        total = saw_other = saw_own = 0
         has_reads = not all(self.is_update)
-        added = {*zip(groups, self.arguments, strict=True)} if "add" in self.counts else set()
+        added = set(zip(split_keys, self.arguments, strict=True)) if "add" in self.counts else set()
         for row in order:
-            group, key = groups[row], (self.keys[row],)
-            own, last = latest.get(group), latest.get(key)
+            own, latest = update_of_split_key.get(split_keys[row]), update_of_key.get(self.keys[row])
             if self.is_update[row]:
-                latest[group] = latest[key] = row
-            mixed += own != last and (self.informative[row] or not has_reads)
-            if own != last and self.informative[row] and self.is_register:
-                sees_own = own is not None and self.results[row] == self.arguments[own]
-                sees_other = self.results[row] == self.arguments[latest[key]]
-                crossed, stayed = crossed + (sees_other > sees_own), stayed + (sees_own > sees_other)
-            elif own != last and added and (group, self.arguments[latest[key]]) not in added:
-                elements = str(self.results[row]) if isinstance(self.results[row], str) else ""
-                crossed += repr(self.arguments[latest[key]]) in elements[1:-1].split(", ")
-        return mixed, crossed, stayed
+                update_of_split_key[split_keys[row]] = update_of_key[self.keys[row]] = row
+            if latest is None or latest == own:
+                continue
+            if self.informative[row] or not has_reads:
+                total += 1
+            result, other_value = self.results[row], self.arguments[update_of_key[self.keys[row]]]
+            if self.informative[row] and self.is_register:
+                is_own = own is not None and result == self.arguments[own]
+                if result == other_value and not is_own:
+                    saw_other += 1
+                elif is_own and result != other_value:
+                    saw_own += 1
+            elif added and (split_keys[row], other_value) not in added and _is_listed(other_value, result):
+                saw_other += 1
+        return _Mixing(total, saw_other, saw_own)
 
-    def _rarely_collides(self, name: str, order: Sequence[int]) -> bool:
-        """Returns True if groups share a lock, a source of ids or a rising number. Separate ones would often collide.
+    def _is_one_shared_object(self, name: str, order: Sequence[int]) -> bool:
+        """Returns True if operations with different values in a field share a lock, a source of ids or a rising number.
 
-        Splitting such an object can hide any anomaly, so a pass after the split is no evidence. Clients with a lock
-        each may take turns too, so there only a field that is named after a place is ruled out."""
+        Separate objects would often collide, for example by generating the same id. Splitting a shared one can hide
+        any anomaly, so a valid verdict after the split would be no evidence for it."""
         rows = [row for row in order if self._succeeded[row]]
         results = [self.results[row] for row in rows if self.informative[row]]
-        clients, texts = self.role("process"), self.texts(name)
-        is_place = not _PLACES.isdisjoint(normal_name(name).split("_")) and "lock" not in normal_name(name)
         if self.counts.keys() == {"generate"}:
-            total, collisions = len(results), len(results) - len({*results})
+            total, collisions = len(results), len(results) - len(set(results))
         elif self.counts.keys() == {"inc", "read"} and {*map(type, results)} == {int}:
-            total, collisions = len(results), sum(map(gt, results, results[1:]))
-        elif "acquire" in self.counts and is_place and len({*zip(clients, texts, strict=True)}) == len({*clients}):
-            holders: defaultdict[Any, set[str]] = defaultdict(set)
-            total = collisions = 0
-            for row in rows:
-                holders[self.keys[row]].discard(texts[row])
-                if self.kinds[row] == "acquire":
-                    total, collisions = total + 1, collisions + bool(holders[self.keys[row]])
-                    holders[self.keys[row]].add(texts[row])
+            total, collisions = len(results), sum(1 for earlier, later in pairwise(results) if later < earlier)
+        elif "acquire" in self.counts and self._is_place_of_client(name):  # clients with a lock each may take turns too
+            total, collisions = self._count_lock_collisions(name, rows)
         else:
             return False
-        # Separate objects that are used in turn collide once each, so the groups must change more often.
-        changes = sum(texts[a] != texts[b] for a, b in pairwise(rows))
+        # Separate objects that are used in turn collide once each, so the field must change more often than that.
+        texts = self.texts(name)
+        changes = sum(1 for earlier, later in pairwise(rows) if texts[earlier] != texts[later])
         return total >= MIN_EVIDENCE * max(1, collisions) and changes >= 2 * collisions
 
+    def _is_place_of_client(self, name: str) -> bool:
+        """Returns True if a field is named after a place, such as a host, and each client has one value in it."""
+        is_place = not _PLACES.isdisjoint(normal_name(name).split("_")) and "lock" not in normal_name(name)
+        clients = self.role("process")
+        return is_place and len(set(zip(clients, self.texts(name), strict=True))) == len(set(clients))
+
+    def _count_lock_collisions(self, name: str, rows: Iterable[int]) -> tuple[int, int]:
+        """Counts all acquisitions, and those of a lock that was held under another value of the field."""
+        texts = self.texts(name)
+        holders_by_key: defaultdict[Any, set[str]] = defaultdict(set)
+        acquisitions = collisions = 0
+        for row in rows:
+            holders = holders_by_key[self.keys[row]]
+            holders.discard(texts[row])
+            if self.kinds[row] == "acquire":
+                acquisitions += 1
+                if holders:
+                    collisions += 1
+                holders.add(texts[row])
+        return acquisitions, collisions
+
+    # The field as the client or the time
+
     def _as_process(self, name: str) -> Iterator[Option]:
-        """A row's client matters only if it ends one operation at the instant at which it starts the next."""
-        if self.mapping.has_rows and "process" not in self.mapping.fields:
-            times, texts = row_times(self.table, self.mapping), self.texts(name)
-            rows = zip(texts, times, times[len(texts) :], strict=False)
-            spans = sorted((text, start, end or 0) for text, start, end in rows if start is not None)
-            gaps = [b[1] - a[2] for a, b in pairwise(spans) if a[0] == b[0]]
-            if min(gaps, default=1) == 0:
-                yield Option((f"process={name}",), "it names the client")
+        """Yields an option if the field would order two rows: one ends at the instant at which the next starts."""
+        if not self.mapping.has_rows or "process" in self.mapping.fields:
+            return
+        times, texts = row_times(self.table, self.mapping), self.texts(name)
+        spans_by_client: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
+        for client, start, end in zip(texts, times, times[len(texts) :], strict=False):
+            if start is not None:
+                spans_by_client[client].append((start, end or 0))
+        gaps: list[int] = []
+        for spans in spans_by_client.values():
+            gaps += [next_start - end for (_, end), (next_start, _) in pairwise(sorted(spans))]
+        if gaps and min(gaps) == 0:  # with a negative gap, the field cannot name sequential clients
+            yield Option((f"process={name}",), "it names the client")
 
     def _as_clock(self, name: str) -> Iterator[Option]:
-        """A field may be the missing time of events if it gives them another order in which they still pair up."""
+        """Yields an option if the events have no time, and the field gives them another order in which they pair up."""
         if self.mapping.has_rows or "time" in self.mapping.fields:
             return
         times = as_times(self.table.values(name))
-        if times != sorted(times) and 2 * len({*times}) > len(times) + 1:
+        are_mostly_distinct = 2 * len(set(times)) > len(times) + 1
+        if times != sorted(times) and are_mostly_distinct:
             order = sorted(range(len(times)), key=times.__getitem__)
             processes = self.table.values(self.mapping.fields.get("process"))
-            if alternates(map(processes.__getitem__, order), map(self.invocations.__getitem__, order)):
+            if alternates((processes[row] for row in order), (self.invocations[row] for row in order)):
                 yield Option((f"time={name}",), "it is the time")
 
 
+def _names_operation(group: Group) -> bool:
+    """Returns True if a value is another name for the operation, such as "w" or "/write"."""
+    return group.text == str(group.f)[:1] or group.text.lstrip("/").startswith((str(group.f), *REGISTER))
+
+
+def _is_listed(element: Any, result: Any) -> bool:
+    """Returns True if a read's list contains an element. `Columns` provides a list as its text."""
+    return isinstance(result, str) and repr(element) in result[1:-1].split(", ")
+
+
 def _marks(name: str, outcome: str, groups: Iterable[Group]) -> tuple[str, ...]:
+    """Returns the --map entries that give these groups an outcome."""
     return tuple(f"{group.f}:{outcome}={name}={as_pattern(group.text)}" for group in groups)

@@ -3,6 +3,9 @@
 Keeping millions of `Event` objects costs a gigabyte and more time than checking them. Instead, msgspec decodes the file
 in chunks, the fields that checkers need are copied into numpy arrays, and the objects are discarded. An event is
 decoded again from its line when it is accessed.
+
+`LazyEvents` is that list of events. Its `EventColumns` hold the arrays. An `Interner` turns the names of processes,
+operations and keys into numbers, and `Values` stores JSON values. This code runs for every event, so it favors speed.
 """
 
 from __future__ import annotations
@@ -27,8 +30,9 @@ CHUNK_BYTES: Final = 1 << 17
 """Small enough for the objects of one chunk to stay in the CPU cache."""
 
 INVOKE, OK, FAIL, INFO = range(4)
+"""The codes of event types."""
 NULL, SCALAR, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
-"""Sentinels in `Values`: null; not a pair; the field is missing; the value is stored as an object."""
+"""The special entries of a `Values` column, which explains them."""
 _BULKY: Final = ("send", "poll")
 """The operations whose values are not worth keeping: they are large, and no checker reads them from the columns."""
 
@@ -83,11 +87,16 @@ def _scalars(values: Iterable[Any]) -> Column:
 
 
 class Values:
-    """A column of JSON values.
+    """A column of JSON values, in which the common ones take no Python objects.
 
-    Nulls, non-negative integers and pairs of them are stored in the arrays `first` and `second`. For a single value,
-    `second` holds SCALAR. For any other value, `first` holds OTHER, and the value is stored in a dict.
-    """
+    Each row has an entry in the arrays `first` and `second`:
+
+        value                       first          second
+        the integer 7               7              SCALAR
+        null                        NULL           SCALAR
+        the pair [null, 7]          NULL           7
+        none: the field is missing  ABSENT         SCALAR
+        anything else               OTHER          SCALAR     the value itself is in a dict, by row"""
 
     def __init__(self, length: int) -> None:
         self.first, self.second = np.full(length, ABSENT), np.full(length, SCALAR)
@@ -96,6 +105,7 @@ class Values:
         """Returns the value of a row that was forgotten."""
 
     def forget(self, rows: Column) -> None:
+        """Frees the objects of these rows. `load` must be able to provide them again."""
         for row in rows.tolist():
             self._objects.pop(row, None)
 
@@ -103,26 +113,35 @@ class Values:
         return self._objects[row] if row in self._objects else self.load(row)
 
     def put(self, rows: Column, values: Sequence[Any]) -> None:
-        self.first[rows] = scalars = _scalars(values)
-        others = np.flatnonzero(scalars == OTHER).tolist()
-        pairs = [at for at in others if type(value := values[at]) is list and len(value) == 2]
+        """Stores `values[i]` in the row `rows[i]`."""
+        self.first[rows] = _scalars(values)
+        others = self._indexes_of_others(rows)
+        pairs = [i for i in others if type(values[i]) is list and len(values[i]) == 2]
         if pairs:
-            halves = _scalars(chain.from_iterable(map(values.__getitem__, pairs)))
-            first, second = halves[::2], halves[1::2]
-            fits = (first != OTHER) & (second != OTHER)
-            pair_rows = rows[_column(pairs)[fits]]
-            self.first[pair_rows], self.second[pair_rows] = first[fits], second[fits]
-            others = np.flatnonzero(self.first[rows] == OTHER).tolist()
-        self._objects.update(zip(rows[others].tolist(), map(values.__getitem__, others), strict=True))
+            self._put_pairs(rows[_column(pairs)], [values[i] for i in pairs])
+            others = self._indexes_of_others(rows)
+        self._objects.update(zip(rows[others].tolist(), [values[i] for i in others], strict=True))
+
+    def _indexes_of_others(self, rows: Column) -> list[int]:
+        indexes: list[int] = np.flatnonzero(self.first[rows] == OTHER).tolist()
+        return indexes
+
+    def _put_pairs(self, rows: Column, pairs: Sequence[list[Any]]) -> None:
+        """Stores those pairs whose two elements fit into the arrays."""
+        elements = _scalars(chain.from_iterable(pairs))
+        first, second = elements[::2], elements[1::2]
+        fits = (first != OTHER) & (second != OTHER)
+        self.first[rows[fits]], self.second[rows[fits]] = first[fits], second[fits]
 
     def at(self, rows: Column) -> list[Any]:
+        """Returns the values of these rows. A missing one is `msgspec.UNSET`."""
         first, second = self.first[rows], self.second[rows]
         values: list[Any] = first.tolist()
-        for row in np.flatnonzero(first <= OTHER).tolist():
-            values[row] = self._resolve(values[row], int(rows[row]))
+        for i in np.flatnonzero(first <= OTHER).tolist():  # the special entries are the smallest
+            values[i] = self._resolve(values[i], int(rows[i]))
         pairs = np.flatnonzero(second != SCALAR)
-        for row, value in zip(pairs.tolist(), second[pairs].tolist(), strict=True):
-            values[row] = [values[row], None if value == NULL else value]
+        for i, element in zip(pairs.tolist(), second[pairs].tolist(), strict=True):
+            values[i] = [values[i], None if element == NULL else element]
         return values
 
     def is_null(self, rows: Column) -> Mask:
@@ -171,33 +190,35 @@ class EventColumns:
         return columns
 
     def put(self, start: int, events: Sequence[Event]) -> None:
-        """Stores events in consecutive rows.
-
-        It uses comprehensions, which read struct fields faster than `attrgetter`.
-        """
+        """Stores events in consecutive rows. Comprehensions read their fields faster than `attrgetter`."""
         rows = slice(start, start + len(events))
         self.index[rows] = _column([event.index for event in events])
         self.time[rows] = _column([event.time for event in events])
         self.process[rows] = self.processes.numbers([event.process for event in events])
         self.key[rows] = self.keys.numbers([event.key for event in events])
         self.values.put(np.arange(rows.start, rows.stop), [event.value for event in events])
-        # These four fields have few combinations. Number those, convert each once, and index the results by row.
-        combinations, unset = defaultdict[Any, int](count().__next__), msgspec.UNSET
-        numbers = _column(
-            [combinations[event.type, event.f, event.read, event.actual is not unset] for event in events]
-        )
-        self.type[rows] = codes([each for each, _, _, _ in combinations], len(combinations))[numbers]
-        self.f[rows] = self.fs.numbers([f for _, f, _, _ in combinations])[numbers]
-        self.read[rows] = self.reads.numbers([read for _, _, read, _ in combinations])[numbers]
-        present = np.flatnonzero(np.array([has_actual for _, _, _, has_actual in combinations])[numbers])
-        self.actuals.put(present + start, [events[at].actual for at in present.tolist()])
+        self._put_repetitive_fields(rows, events)
+
+    def _put_repetitive_fields(self, rows: slice, events: Sequence[Event]) -> None:
+        """Stores `type`, `f`, `read` and `actual`. The first three have few combinations, so each is converted once."""
+        if not events:
+            return
+        ids: defaultdict[Any, int] = defaultdict(count().__next__)
+        unset = msgspec.UNSET
+        combination = _column([ids[event.type, event.f, event.read, event.actual is not unset] for event in events])
+        types, fs, reads, has_actual = zip(*ids, strict=True)  # each is indexed by the id of a combination
+        self.type[rows] = codes(types, len(types))[combination]
+        self.f[rows] = self.fs.numbers(fs)[combination]
+        self.read[rows] = self.reads.numbers(reads)[combination]
+        with_actual = np.flatnonzero(np.array(has_actual)[combination])
+        self.actuals.put(rows.start + with_actual, [events[i].actual for i in with_actual.tolist()])
 
 
 def codes(types: Iterable[EventType], length: int) -> Column:
     """Converts event types to column codes. Compares by identity, because hashing an enum calls Python code."""
     invoke, ok, fail = EventType.INVOKE, EventType.OK, EventType.FAIL
-    codes = [INVOKE if each is invoke else OK if each is ok else FAIL if each is fail else INFO for each in types]
-    return np.frombuffer(bytes(codes), np.uint8, length).astype(np.int64)
+    numbers = [INVOKE if each is invoke else OK if each is ok else FAIL if each is fail else INFO for each in types]
+    return np.frombuffer(bytes(numbers), np.uint8, length).astype(np.int64)
 
 
 class LazyEvents(Sequence[Event]):
@@ -209,7 +230,7 @@ class LazyEvents(Sequence[Event]):
         self._starts = starts
         self._cache: list[Event] | None = None
         self.columns = columns
-        columns.values.load = partial(_decode_value, data, starts)
+        columns.values.load = partial(_decode_value, data, starts)  # a method of self would make a reference cycle
         self.unknown_fields: set[str] = set()
 
     @classmethod
@@ -219,21 +240,26 @@ class LazyEvents(Sequence[Event]):
         Returns None if a line is blank or out of sequence, and raises if one is malformed.
         """
         chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
-        ends = [begin + _line_ends(chunk) for begin, chunk in chunks]
-        length, row = sum(map(len, ends)), 0
-        lazy = cls(data, np.concatenate([[0], *ends]), EventColumns(length))
-        for (_, chunk), lines in zip(chunks, ends, strict=True):
+        line_ends = [begin + _line_ends(chunk) for begin, chunk in chunks]
+        length = sum(map(len, line_ends))
+        lazy = cls(data, np.concatenate([[0], *line_ends]), EventColumns(length))
+        row = 0
+        for (_, chunk), lines in zip(chunks, line_ends, strict=True):
             events = lazy._decode_chunk(chunk)
             if len(events) != len(lines):
                 return None
             lazy.columns.put(row, events)
-            if bulky := lazy.columns.fs.known(_BULKY):
-                is_bulky = np.isin(lazy.columns.f[row : row + len(events)], bulky)
-                lazy.columns.values.forget(row + np.flatnonzero(is_bulky))
+            lazy._forget_bulky_values(row, row + len(events))
             row += len(events)
         return lazy if np.array_equal(lazy.columns.index, np.arange(length)) else None
 
+    def _forget_bulky_values(self, first_row: int, end_row: int) -> None:
+        if bulky := self.columns.fs.known(_BULKY):
+            is_bulky = np.isin(self.columns.f[first_row:end_row], bulky)
+            self.columns.values.forget(first_row + np.flatnonzero(is_bulky))
+
     def _decode_chunk(self, chunk: memoryview) -> Sequence[Event]:
+        """Decodes lines, and notes the names of their unknown fields."""
         try:
             return _strict_decoder.decode_lines(chunk)
         except msgspec.ValidationError:

@@ -80,19 +80,17 @@ def interleave(
 ) -> Timeline:
     """Returns the endpoints of closed intervals in history order. Concurrent ones get different process numbers.
 
-    With a `tiebreak`, all handovers are kept in that order. Otherwise one per instant is, preferably `favored`'s."""
+    With a `tiebreak`, all handovers are kept in that order. Otherwise one client's are kept at each instant, preferably
+    those of `favored`, or none without `own_order`."""
     handovers = _handovers(intervals, _by_start_and_end(intervals))
     if tiebreak is not None:
-        latest: dict[tuple[int, int], int] = {}
-        rank_of = {}
-        for each in handovers:  # a running maximum keeps the handovers of one client in order
-            rank_of[each] = latest[each[:2]] = max(tiebreak(each), latest.get(each[:2], tiebreak(each)))
-        kept = sorted(handovers, key=rank_of.__getitem__)
+        kept = _sorted_handovers(handovers, tiebreak)
     else:
         owners = {each.time: each.process for each in reversed(handovers)}
         owners |= {each.time: each.process for each in handovers if each.process == favored}
         kept = [each for each in handovers if own_order and owners[each.time] == each.process]
-    # Point 2i is the start of interval i, and point 2i + 1 is its end.
+    # Point 2i is the start of interval i, and point 2i + 1 is its end. Ranks order the points of one instant: first
+    # the other starts, then the end and the start of each kept handover, and last the other ends.
     ranks = [0, 2 * len(kept) + 1] * len(intervals)
     for rank, each in enumerate(kept):
         ranks[2 * each.ended + 1], ranks[2 * each.started] = 2 * rank + 1, 2 * rank + 2
@@ -102,6 +100,16 @@ def interleave(
     numbers, clients = _number_processes(intervals, points)
     endpoints = ((point // 2, point % 2 == 1, numbers[point // 2]) for point in points)
     return Timeline(endpoints, clients, len(kept) == len(handovers))
+
+
+def _sorted_handovers(handovers: Sequence[Handover], tiebreak: Callable[[Handover], int]) -> list[Handover]:
+    """Sorts handovers by the tiebreak. A running maximum keeps those of one client at one instant in order."""
+    highest: dict[tuple[int, int], int] = {}
+    ranks = {}
+    for each in handovers:
+        rank = max(tiebreak(each), highest.get((each.time, each.process), tiebreak(each)))
+        ranks[each] = highest[each.time, each.process] = rank
+    return sorted(handovers, key=ranks.__getitem__)
 
 
 def _by_start_and_end(intervals: Sequence[Interval]) -> list[int]:
@@ -126,14 +134,19 @@ def _handovers(intervals: Sequence[Interval], order: Sequence[int]) -> list[Hand
 
 
 def _number_processes(intervals: Sequence[Interval], points: Sequence[int]) -> tuple[list[int], dict[int, int]]:
+    """Gives each interval its own process number, or a spare one if that is busy.
+
+    Returns the numbers, and the client that each spare number stands for."""
     idle = {process: [] if process is None else [process] for process in {each.process for each in intervals}}
     spare = count(1 + max((process for process in idle if process is not None), default=-1))
     numbers, clients = [0] * len(intervals), {}
     for point in points:
         at, is_end = point // 2, point % 2
         process = intervals[at].process
-        if is_end:
-            idle[process].insert(len(idle[process]) if numbers[at] == process else 0, numbers[at])
+        if is_end and numbers[at] == process:
+            idle[process].append(numbers[at])  # the client's own number is reused first
+        elif is_end:
+            idle[process].insert(0, numbers[at])
         elif idle[process]:
             numbers[at] = idle[process].pop()
         else:
@@ -233,7 +246,9 @@ def check_both_orders(history: History, check: Check) -> list[Result]:
 
 
 def _check_own_orders(history: History, check: Check) -> list[Result]:
-    """Checks a history in which some handovers may be left out."""
+    """Checks a history in which some handovers were left out.
+
+    It is valid if some order of all handovers is. An anomaly must show without them, or with only one client's."""
     if not history.split_clients:
         return check(history)
     times = [event.time for event in history.events]
