@@ -16,13 +16,13 @@ from typing import Any, Final
 import msgspec
 
 SEMANTICS: Final = "semantics"
-"""The key in schedules and in a power failure's evidence that says what it may lose."""
+"""The key, in schedules and in evidence, that says what a power failure may lose. It has one of the next values."""
 LINUX: Final = "linux"
-"""Only what ext4 or XFS can lose."""
+"""It loses only what ext4 or XFS can lose."""
 LINUX_ANY_BYTE: Final = "linux-any-byte"
-"""The same, but an append may end at any byte. Release 0.7 called this "linux", so its runs are replayed with it."""
+"""Like LINUX, but an append may end at any byte. Release 0.7 called this "linux", so its runs are replayed with it."""
 POSIX: Final = "posix"
-"""Also any name whose directory was not synced. This is the strict variant, and the only one before 0.7."""
+"""It may also lose any name whose directory was not synced. This is the strict variant, and the only one before 0.7."""
 
 NEW_DATA: Final = "new data"
 TRUNCATION: Final = "truncation"
@@ -45,7 +45,8 @@ _PATTERNS: Final = {
     kind: re.compile(form.format(path="(?P<path>.*)", source="(?P<source>.*?)"), re.S) for kind, form in _FORMS.items()
 }
 _UNSYNCED: Final = "unsynced: "
-_NEXT_THING: Final = re.compile(f", (?=(?:{'|'.join(_FORMS)}) )")
+_SEPARATOR: Final = re.compile(f", (?=(?:{'|'.join(_FORMS)}) )")
+"""The comma before another unsynced change, as opposed to a comma within a path."""
 
 
 class Unsynced(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
@@ -67,7 +68,7 @@ class Unsynced(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
 
 
 class CrashPoint(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
-    """A kind of moment in a server's use of its disk. Numbers and random words in its paths are replaced by "#"."""
+    """A call to the disk, with the changes that are unsynced then. "#" replaces numbers and random words in paths."""
 
     call: str = ""
     """One of sync, write, create, rename, remove and truncate. In a trigger, an empty one stands for any call."""
@@ -95,9 +96,9 @@ def read_crash_point(stored: Any) -> CrashPoint:
     """Reads text or JSON. It never fails, because a stored run may contain anything."""
     if isinstance(stored, Mapping):
         return CrashPoint(str(stored.get("call", "")), str(stored.get("path", "")), _read_all(stored.get("unsynced")))
-    head, _, things = str(stored).partition(_UNSYNCED)
+    head, _, changes = str(stored).partition(_UNSYNCED)
     call, _, path = head.rstrip("; ").partition(" ")
-    return CrashPoint(call, path, _read_all(_NEXT_THING.split(things) if things else []))
+    return CrashPoint(call, path, _read_all(_SEPARATOR.split(changes) if changes else []))
 
 
 def crash_point_of(evidence: Mapping[str, Any]) -> CrashPoint | None:
@@ -117,7 +118,7 @@ def lost_only_under_posix(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
 
 
 def was_strict(evidence: Mapping[str, Any]) -> bool:
-    """Returns whether a power failure on a real node had POSIX's semantics, from its evidence there or its value."""
+    """Returns True if a power failure on a real node was strict, given the fault's value or one node's evidence."""
     return evidence.get(SEMANTICS) not in (LINUX, LINUX_ANY_BYTE)
 
 

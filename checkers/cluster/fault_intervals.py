@@ -1,8 +1,13 @@
 """Reconstructs when each fault was active, by pairing the nemesis's events by fault id.
 
-A fault takes effect at some time between its request and its confirmation, which may be seconds apart. Its evidence,
-the servers' exits and the requests that they still served narrow that down for each node. It counts as active from then
-until its healing is confirmed, or else until the run ends. A fault that had no effect was never active.
+A fault has up to four events in the history. `FaultInterval` names them as follows:
+
+    begin   the request to inject it        begun   the result of the injection
+    end     the request to heal it          ended   the result of the healing
+
+The fault takes effect at some time between `begin` and `begun`, which may be seconds apart. That time is its *onset*.
+The fault's evidence, the servers' exits and the requests that they still served narrow it down for each node. The fault
+then counts as active until its healing is confirmed, or else until the run ends. One without effect was never active.
 """
 
 from __future__ import annotations
@@ -23,6 +28,7 @@ FORCED: Final = "forced"
 PRECISE_NS: Final = 200_000_000
 """A time that is known to within this is printed as one number."""
 KILLED: Final = 137
+"""The exit code of a process that received SIGKILL."""
 _HALTING: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS})
 HEAL: Final = "heal"
 """The nemesis event that heals all faults at the end of the main phase."""
@@ -65,14 +71,18 @@ class Moment(NamedTuple):
 
 @dataclass
 class FaultInterval:
-    """`begin` and `end` are the requests to inject and to heal a fault; `begun` and `ended` are their results."""
+    """One fault. An event is None if it has not happened, or if the history lacks it."""
 
     id: str
     kind: str
     begin: Event | None = None
+    """The request to inject the fault."""
     begun: Event | None = None
+    """The result of the injection: ok if it had an effect, fail if it had none, and info if that is unknown."""
     end: Event | None = None
+    """The latest request to heal the fault."""
     ended: Event | None = None
+    """The latest result of healing, which may be a failure."""
     healed: Event | None = None
     """The event that confirmed the healing: `ended`, or else the final heal."""
     recorded: list[Event] = field(default_factory=list)
@@ -91,8 +101,11 @@ class FaultInterval:
     @property
     def details(self) -> dict[str, Any]:
         """The fault's parameters. Those that the injection reported replace the requested ones."""
-        values = (event.value for event in (self.begin, self.begun) if event is not None)
-        return {name: item for value in values if isinstance(value, dict) for name, item in value.items()}
+        details: dict[str, Any] = {}
+        for event in (self.begin, self.begun):
+            if event is not None and isinstance(event.value, dict):
+                details |= event.value
+        return details
 
     def names(self, detail: str) -> list[str]:
         """Returns a parameter that lists nodes or links, such as "targets" or "cut"."""
@@ -101,10 +114,12 @@ class FaultInterval:
 
     @property
     def effective(self) -> bool:
+        """True if the injection was confirmed."""
         return self.begun is not None and self.begun.type is EventType.OK
 
     @property
     def lifted(self) -> bool:
+        """True if the healing was confirmed."""
         return self.healed is not None
 
     @property
@@ -114,6 +129,7 @@ class FaultInterval:
 
     @property
     def in_force(self) -> bool:
+        """True if the fault took effect or may have, whether or not it has been healed since."""
         return self.effective or self.uncertain
 
     def evidence_on(self, node: str) -> Mapping[str, Any]:
@@ -125,24 +141,27 @@ class FaultInterval:
         return self.events[0].time if self.events else 0
 
     def onset(self, node: str | None = None) -> Moment:
-        """Returns when the fault took effect on a node, or else on all. For an unconfirmed one, that is its request."""
+        """Returns when the fault took effect on a node, or by default on its targets as a whole.
+
+        If the injection was not confirmed, that is the time of the request."""
         if node in self.onsets:
             return self.onsets[node]
-        if not self.onsets:
-            return Moment(self.requested_ns, self.begun.time if self.begun and self.effective else self.requested_ns)
-        return Moment(min(self.onsets.values()).earliest, max(each.latest for each in self.onsets.values()))
+        if self.onsets:
+            return Moment(self.from_ns, max(each.latest for each in self.onsets.values()))
+        latest_ns = self.begun.time if self.begun and self.effective else self.requested_ns
+        return Moment(self.requested_ns, latest_ns)
 
     def release(self, end_ns: int, node: str = "") -> Moment:
-        """Returns when the fault stopped acting on a node, or else on all. That is `end_ns` if it never did."""
+        """Returns when the fault stopped acting on a node, or by default on all. That is `end_ns` if it never did."""
         healed_ns = self.to_ns(end_ns)
         if self.end is None:
             return Moment(healed_ns, healed_ns)
-        return _recorded(Moment(self.end.time, max(self.end.time, healed_ns)), self.ended, node)
+        return _narrow_by_evidence(Moment(self.end.time, max(self.end.time, healed_ns)), self.ended, node)
 
     @property
     def from_ns(self) -> int:
         """The earliest time at which the fault may have been active."""
-        return min(self.onsets.values()).earliest if self.onsets else self.requested_ns
+        return min((each.earliest for each in self.onsets.values()), default=self.requested_ns)
 
     @property
     def confirmed_ns(self) -> int | None:
@@ -169,31 +188,34 @@ class FaultInterval:
         return max(end_ns, self.from_ns) if self.healed is None else self.healed.time
 
     def surely_ns(self, end_ns: int) -> tuple[int, int]:
-        """Returns when the fault was certainly active on all its targets."""
-        begun = self.onset().latest
-        return begun, max(begun, self.release(end_ns).earliest)
+        """Returns the start and the end of the period in which the fault was certainly active on all its targets."""
+        start_ns = self.onset().latest
+        return start_ns, max(start_ns, self.release(end_ns).earliest)
 
     def overlaps(self, begin_ns: int, end_ns: int) -> bool:
         """Returns True if the fault may have been active at any time in a period."""
         return self.in_force and self.from_ns <= end_ns and self.until_ns >= begin_ns
 
     def locate(self, operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()) -> None:
-        """Works out `onsets`. `operations` are in the order of their invocations, and `exits` are those of run.json."""
+        """Fills in `onsets`. `operations` are in the order of their invocations, and `exits` are those of run.json."""
         if self.begun is None or not self.effective:
             return
         only_halts = bool(self.effects & _HALTING) and self.effects <= _HALTING | {Effect.LOSES_UNSYNCED_DATA}
         for node in self.names("targets") or [""]:
-            onset = _recorded(Moment(self.requested_ns, self.begun.time), self.begun, node)
-            seen = self.evidence_on(node)
-            if FORCED in seen:  # a server may go on serving while it shuts down
-                if isinstance(waited_s := seen.get("waited_s"), float):
+            onset = _narrow_by_evidence(Moment(self.requested_ns, self.begun.time), self.begun, node)
+            evidence = self.evidence_on(node)
+            is_graceful_stop = FORCED in evidence
+            if is_graceful_stop:
+                # It takes effect with the signal, although the server may go on serving while it shuts down.
+                if isinstance(waited_s := evidence.get("waited_s"), float):
                     onset = onset.within(0, self.begun.time - round(waited_s * 1e9))
             elif only_halts:
-                onset = self._after_last_request(node, _at_exit(node, onset, exits), operations)
+                onset = _narrow_by_exits(onset, node, exits)
+                onset = self._narrow_by_requests(onset, node, operations)
             self.onsets[node] = onset
 
-    def _after_last_request(self, node: str, onset: Moment, operations: Sequence[Operation]) -> Moment:
-        """Moves the earliest onset to the last request that the node served, since it was running then.
+    def _narrow_by_requests(self, onset: Moment, node: str, operations: Sequence[Operation]) -> Moment:
+        """Moves the earliest onset to the last request that the node served, since it was still running then.
 
         That assumes that its client does not go to another node unnoticed."""
         if onset.earliest == onset.latest:
@@ -201,8 +223,12 @@ class FaultInterval:
         healing_ns = NEVER_NS if self.end is None else self.end.time
         first = bisect_left(operations, onset.earliest, key=lambda op: op.invoke.time)
         last = bisect_left(operations, healing_ns, key=lambda op: op.invoke.time)
-        served = (op for op in operations[first:last] if op.outcome is EventType.OK and op.node == node)
-        return onset.within(max((op.invoke.time for op in served if op.done_ns < healing_ns), default=0), NEVER_NS)
+        served_ns = [
+            op.invoke.time
+            for op in operations[first:last]
+            if op.outcome is EventType.OK and op.node == node and op.done_ns < healing_ns
+        ]
+        return onset.within(max(served_ns, default=0), NEVER_NS)
 
 
 def _member(evidence: Any, name: str) -> Mapping[str, Any]:
@@ -210,16 +236,16 @@ def _member(evidence: Any, name: str) -> Mapping[str, Any]:
     return found if isinstance(found, dict) else {}
 
 
-def _recorded(moment: Moment, result: Event | None, node: str) -> Moment:
+def _narrow_by_evidence(moment: Moment, result: Event | None, node: str) -> Moment:
     """Narrows a moment by the times that the result of an injection or a healing records."""
     evidence = result.evidence if result is not None and isinstance(result.evidence, dict) else {}
     times = _member(evidence, node).get(TOOK_EFFECT) or evidence.get(TOOK_EFFECT)
     return moment.within(*times) if isinstance(times, list) and len(times) == 2 else moment
 
 
-def _at_exit(node: str, onset: Moment, exits: Sequence[Mapping[str, Any]]) -> Moment:
+def _narrow_by_exits(onset: Moment, node: str, exits: Sequence[Mapping[str, Any]]) -> Moment:
     for exited in exits:
-        if (exited.get("node"), exited.get("code")) == (node, KILLED):
+        if exited.get("node") == node and exited.get("code") == KILLED:
             onset = onset.within(exited.get("earliest"), exited.get("time"))
     return onset
 
@@ -259,11 +285,11 @@ def injected_faults(
 def _attach(fault: FaultInterval, event: Event) -> None:
     fault.recorded.append(event)
     value = event.value if isinstance(event.value, dict) else {}
-    ends = value.get("action") == "end" or (fault.begun is not None and "action" not in value)
+    is_healing = value["action"] == "end" if "action" in value else fault.begun is not None
     is_request = event.type is EventType.INVOKE
-    if ends and is_request:
+    if is_healing and is_request:
         fault.end = event
-    elif ends:
+    elif is_healing:
         fault.ended = event
         if event.type is EventType.OK:
             fault.healed = event

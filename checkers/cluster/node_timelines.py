@@ -19,6 +19,11 @@ UNAVAILABLE: Final = "unavailable"
 """The role that a poll records if the client's status request failed."""
 
 
+def is_up(poll: Mapping[str, Any]) -> bool:
+    """Returns True if a status poll found the node available."""
+    return poll.get("role") not in (None, UNAVAILABLE)
+
+
 class NodeState(NamedTuple):
     """A node's state in one trace record or status poll."""
 

@@ -1,10 +1,12 @@
-"""Tracks whether accepted work advances, for the run that waits for it and for the check that reports it.
+"""Tracks whether an application's work and a cluster's replicas make progress while no fault is active.
 
-Work is an element that was added to a set, and it is complete once any read shows it. A pause is a period without an
-active fault in which some work is waiting and none completes. Only reads can show that: a pause lasts until the oldest
-of the latest reads of the keys with waiting work, because a worker may be busy with a key that nobody reads.
+A run uses these classes to decide how long to wait, and the check uses them again on the stored history.
 
-A replica pauses in the same sense while it answers status polls, but applies nothing of what its leader has applied.
+`Backlog` follows work. A request is an `add` of an element to a set. It is *accepted* when the add succeeds, and
+*complete* once any read shows the element; in between, it is *waiting*. A *pause* is a period without an active fault
+in which some request is waiting and none completes.
+
+`ReplicaLag` follows replicas. A replica pauses while it answers status polls but applies none of its leader's entries.
 """
 
 from __future__ import annotations
@@ -31,11 +33,14 @@ MIN_LAG: Final = 10
 """Idle replicas may differ by a few entries that carry no data."""
 
 NO_ADVANCE: Final = Moment(0, 0)
+"""Stands for the time of the last advance until there has been one."""
 
 Key = str | None
 
 
 class Pause(NamedTuple):
+    """A period without progress, either of the accepted work or of one replica."""
+
     since_ns: int
     until_ns: int
     quiet_ns: int
@@ -45,11 +50,11 @@ class Pause(NamedTuple):
     waiting: int
     """The number of accepted requests, or of entries that a replica has not applied."""
     is_stall: bool = True
-    """False if a later request than every waiting one has completed, so that they may have been lost."""
+    """False if a request has completed that was sent after all waiting ones. They may be lost rather than stalled."""
     operations: tuple[int, ...] = ()
     """The invocations of a waiting request and of the last read without it."""
     node: str | None = None
-    """The replica, if the pause is one's."""
+    """The replica that paused, or None for a pause of the work."""
 
     @property
     def length_s(self) -> float:
@@ -57,7 +62,7 @@ class Pause(NamedTuple):
 
 
 class QuietPeriods:
-    """Follows the nemesis's events. The final restart counts as a fault."""
+    """Tracks since when no fault has been active. The final restart counts as a fault."""
 
     def __init__(self) -> None:
         self.since_ns: int | None = 0
@@ -65,6 +70,7 @@ class QuietPeriods:
         self._active: dict[str, list[Event]] = {}
 
     def is_disturbance(self, event: Event) -> bool:
+        """Returns True for a nemesis event that starts or ends a fault. Only those may be passed to `observe`."""
         return event.fault is not None or event.f == FINAL_RESTART or (event.f == HEAL and bool(self._active))
 
     def observe(self, event: Event) -> None:
@@ -73,7 +79,7 @@ class QuietPeriods:
             [fault] = fault_intervals(self._active[event.fault], FaultInterval)
             if fault.begin is None or fault.lifted or not fault.in_force:
                 del self._active[event.fault]
-        elif event.type is EventType.OK:
+        elif event.type is EventType.OK:  # the final heal or the final restart has ended all faults
             self._active.clear()
         is_over = not self._active and event.type is not EventType.INVOKE
         self.since_ns = event.time if is_over else None
@@ -86,15 +92,14 @@ class _Request:
 
 
 class Backlog:
-    """The accepted requests that no read has shown yet. It must `observe` every event of a run.
-
-    It keeps the pauses of at least `min_pause_s`."""
+    """The accepted requests that no read has shown yet. It must `observe` every event of a run."""
 
     def __init__(self, min_pause_s: float) -> None:
         self.pauses: list[Pause] = []
-        """Those that have ended."""
+        """The pauses that have ended, if they lasted at least `min_pause_s`."""
         self.quiet = QuietPeriods()
         self.advanced = NO_ADVANCE
+        """When a request last completed."""
         self.latencies_ns: list[tuple[int, int]] = []
         """For each completed request, when it was accepted and when a read first showed it."""
         self.reads: dict[Key, Event] = {}
@@ -131,26 +136,28 @@ class Backlog:
     def pause(self) -> Pause | None:
         """Returns the current pause, however short it is."""
         waiting, quiet_ns = self._waiting(), self.quiet.since_ns
-        if not waiting or quiet_ns is None:
+        # Some systems show no work until the hook `before_final_reads`. Without any advance, time counts from then.
+        expected_since_ns = self._final_reads_ns if self.advanced == NO_ADVANCE else self.advanced.latest
+        if not waiting or quiet_ns is None or expected_since_ns is None:
             return None
-        since_ns = max(quiet_ns, self.advanced.latest)
-        if self.advanced == NO_ADVANCE:  # the system may show nothing before its `before_final_reads`
-            if self._final_reads_ns is None:
-                return None
-            since_ns = max(since_ns, self._final_reads_ns)
-        blocked = [each for each in waiting if not self._is_overtaken(each)]
-        first = min(blocked or waiting, key=lambda request: request.accepted_ns or 0)
-        since_ns = max(since_ns, first.accepted_ns or 0)
+        queued = self._queued(waiting)
+        oldest = min(queued or waiting, key=lambda request: request.accepted_ns or 0)
+        since_ns = max(quiet_ns, expected_since_ns, oldest.accepted_ns or 0)
+        # A worker may be busy with any key, so the pause is proven only until the last read of each.
         until_ns = min(self.reads[request.invoke.key].time for request in waiting)
-        operations = first.invoke.index, self.reads[first.invoke.key].index
         return Pause(
-            since_ns, max(since_ns, until_ns), quiet_ns, self.advanced, len(waiting), bool(blocked), operations
+            since_ns=since_ns,
+            until_ns=max(since_ns, until_ns),
+            quiet_ns=quiet_ns,
+            advanced=self.advanced,
+            waiting=len(waiting),
+            is_stall=bool(queued),
+            operations=(oldest.invoke.index, self.reads[oldest.invoke.key].index),
         )
 
     def is_behind(self, now_ns: int) -> bool:
         """Returns True if the workers have yet to get to a request that was accepted a while ago."""
-        queued = [request for request in self._waiting() if not self._is_overtaken(request)]
-        return any(request.invoke.time < now_ns - IN_PROGRESS_NS for request in queued)
+        return any(request.invoke.time < now_ns - IN_PROGRESS_NS for request in self._queued(self._waiting()))
 
     def has_stalled(self, limit_s: float) -> bool:
         pause = self.pause()
@@ -160,8 +167,9 @@ class Backlog:
         requests = [request for key, own in self._requests.items() if key in self.reads for request in own.values()]
         return [request for request in requests if request.accepted_ns is not None]
 
-    def _is_overtaken(self, request: _Request) -> bool:
-        return (request.accepted_ns or 0) < self.newest_complete_ns
+    def _queued(self, waiting: list[_Request]) -> list[_Request]:
+        """Leaves out the requests that a later one has overtaken, because those may be lost."""
+        return [request for request in waiting if (request.accepted_ns or 0) >= self.newest_complete_ns]
 
     def _observe_invocation(self, event: Event) -> None:
         if event.final and self._final_reads_ns is None:
@@ -185,17 +193,18 @@ class Backlog:
         if not isinstance(response.value, list | tuple):
             return
         key, requests = invoke.key, self._requests[invoke.key]
-        shown = requests.keys() & map(canonical, response.value) if requests else set()
+        completed = requests.keys() & map(canonical, response.value) if requests else set()
         previous = self.reads.get(key)
-        if shown:
+        if completed:
             self._end_pause(response.time)
-            sent_ns = max(requests[element].invoke.time for element in shown)
+            sent_ns = max(requests[element].invoke.time for element in completed)
             self.newest_complete_ns = max(self.newest_complete_ns, sent_ns)
             earliest_ns = max(self.advanced.earliest, sent_ns, previous.time if previous else 0)
             self.advanced = Moment(earliest_ns, response.time)
-        for element in shown:
+        for element in completed:
             self._complete[key].add(element)
-            self.latencies_ns.append((requests.pop(element).accepted_ns or response.time, response.time))
+            accepted_ns = requests.pop(element).accepted_ns or response.time  # the add may still be in progress
+            self.latencies_ns.append((accepted_ns, response.time))
         if previous is None or previous.time <= invoke.time:
             self.reads[key] = invoke
 
@@ -217,7 +226,7 @@ class _Replica:
     leader_applied: int = 0
     """What the leader had applied when this replica last advanced."""
     behind_ns: int | None = None
-    """Since when it has answered every poll, and lacked what the leader has applied since then."""
+    """Since when every poll has found it behind the leader, or None if the latest did not."""
 
 
 class ReplicaLag:
@@ -241,30 +250,37 @@ class ReplicaLag:
             self._is_comparable = False
 
     def observe_poll(self, node: str, time_ns: int, role: str | None, applied: int) -> None:
-        replica = self._replicas.setdefault(node, _Replica(applied, NO_ADVANCE, time_ns, role or UNAVAILABLE))
-        replica.role = role or UNAVAILABLE
-        leaders = [each.applied for each in self._replicas.values() if each.role == LEADER]
-        if replica.role != UNAVAILABLE and applied != replica.applied:
+        role = role or UNAVAILABLE
+        replica = self._replicas.setdefault(node, _Replica(applied, NO_ADVANCE, time_ns, role))
+        replica.role = role
+        leader_indexes = self._applied_by_leaders()
+        if role != UNAVAILABLE and applied != replica.applied:
             replica.applied, replica.advanced = applied, Moment(replica.polled_ns, time_ns)
-            replica.leader_applied, replica.behind_ns = max([applied, *leaders]), None
+            replica.leader_applied, replica.behind_ns = max([applied, *leader_indexes]), None
         replica.polled_ns = time_ns
-        is_behind = len(leaders) == 1 and leaders[0] >= replica.leader_applied + MIN_LAG
-        if not is_behind or replica.role in (LEADER, UNAVAILABLE) or replica.advanced == NO_ADVANCE:
+
+        has_leader_advanced = len(leader_indexes) == 1 and leader_indexes[0] >= replica.leader_applied + MIN_LAG
+        if not has_leader_advanced or role in (LEADER, UNAVAILABLE) or replica.advanced == NO_ADVANCE:
             replica.behind_ns = None
-        elif replica.behind_ns is None:
+            return
+        if replica.behind_ns is None:
             replica.behind_ns = time_ns
-        pause = self.pauses().get(node) if replica.behind_ns is not None else None
+        pause = self.pauses().get(node)
         if pause is not None and pause.length_s >= self._limit_s:
             self.stalls[node] = pause
 
     def pauses(self) -> Mapping[str, Pause]:
         """Returns the current pause of each replica that has one."""
-        quiet_ns, pauses = self._quiet.since_ns, {}
+        quiet_ns = self._quiet.since_ns
         if quiet_ns is None or not self._is_comparable:
             return {}
-        newest = max((replica.applied for replica in self._replicas.values() if replica.role == LEADER), default=0)
+        newest = max(self._applied_by_leaders(), default=0)
+        pauses = {}
         for node, replica in self._replicas.items():
             if replica.behind_ns is not None:
                 since_ns, missing = max(quiet_ns, replica.behind_ns), newest - replica.applied
                 pauses[node] = Pause(since_ns, replica.polled_ns, quiet_ns, replica.advanced, missing, node=node)
         return pauses
+
+    def _applied_by_leaders(self) -> list[int]:
+        return [replica.applied for replica in self._replicas.values() if replica.role == LEADER]

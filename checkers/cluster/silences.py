@@ -1,8 +1,11 @@
 """Tracks which nodes have stopped serving, for the run that waits for them and for the checker that reports them.
 
-Requests decide, because a stuck node may well answer status polls. Polls count only against a node that serves no
-request either. A node responds if it serves a request, or rejects it as a healthy node would: with `not-leader`, or
-with an error that a standby returned before any fault.
+A node is *silent* from its first failed request until it next responds. It responds if it serves a request, or rejects
+one as a healthy node would: with `not-leader`, or with the error of a standby. A *standby* is a node that served
+nothing even before the first fault.
+
+Failed status polls also start a silence, which any response to a request ends. A successful poll does not outweigh
+failed requests, because a stuck node may well answer polls.
 """
 
 from __future__ import annotations
@@ -54,7 +57,7 @@ class Silence:
 
 
 class Silences:
-    """Must `observe` every event of a run. Only the nodes that clients connect to are tracked."""
+    """The current silences of the nodes that clients connect to. It must `observe` every event of a run."""
 
     def __init__(self, nodes: Collection[str], *, durable: bool = True) -> None:
         self._nodes = nodes
@@ -62,14 +65,17 @@ class Silences:
         self._nemesis: list[Event] = []
         self._first_fault_ns: float = float("inf")
         self._sent_ns: dict[int | str, int] = {}
+        """When each process sent its open request."""
         self._has_served: set[str] = set()
         """The nodes that responded before the first fault."""
         self._was_up: set[str] = set()
         """The nodes whose last poll before the first fault succeeded."""
         self._early_errors: dict[str, set[str]] = {}
+        """The error codes that each node returned before the first fault."""
         self._responded_ns: dict[str, int] = {}
         self._requests: dict[str, Silence] = {}
         self._polls: dict[str, Silence] = {}
+        """By node, the silences of its requests and those of its polls."""
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
@@ -92,7 +98,7 @@ class Silences:
                 self._was_up.discard(node)
 
     def restart(self, time_ns: int) -> None:
-        """Disregards the time until now, because the nodes have just been helped or disturbed."""
+        """Lets all silences begin anew, because a fault or a hook has just acted on the nodes."""
         for silences in (self._requests, self._polls):
             silences.update({node: Silence(time_ns, time_ns) for node in silences})
 
@@ -107,13 +113,14 @@ class Silences:
         found = {node: silence for node, silence in polls.items() if node in self._was_up}
         for node, silence in self._requests.items():
             if node in self._has_served:
-                found[node] = replace(silence, until_ns=max(silence.until_ns, found.get(node, silence).until_ns))
+                last_failed_poll_ns = found[node].until_ns if node in found else 0
+                found[node] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
         excused = self.excused() if found else set()
         return {node: silence for node, silence in found.items() if node not in excused}
 
     def excused(self) -> set[str]:
-        """Returns the nodes that have lost data that they relied on, so that they may be right not to serve."""
-        harmful = {Effect.DAMAGES_FILES, *(() if self._durable else CRASHES)}
+        """Returns the nodes that may be right not to serve, because they lost data. With any, `CLUSTER` is too."""
+        harmful = {Effect.DAMAGES_FILES} if self._durable else {Effect.DAMAGES_FILES, *CRASHES}
         nodes: set[str] = set()
         for fault in fault_intervals(self._nemesis, FaultInterval):
             if fault.in_force and fault.effects & harmful:
@@ -133,24 +140,25 @@ class Silences:
         is_served = event.type is EventType.OK or code in REJECTIONS
         if code == _CLIENT_BUG or (event.f == "drain" and not is_served):  # a long queue may outlast any timeout
             return
-        self._note(CLUSTER, is_served, event, sent_ns)
+        self._record(CLUSTER, is_served, event, sent_ns)
         if event.node is None or event.node not in self._nodes:
             return
         if event.served_by is not None:  # a redirect is no evidence that the first node can serve
             self._requests.pop(event.node, None)
-            self._note(event.served_by, True, event, sent_ns)
+            self._record(event.served_by, True, event, sent_ns)
             return
         if not is_served and sent_ns < self._first_fault_ns:
             self._early_errors.setdefault(event.node, set()).add(code)
         responds = is_served or code == NOT_LEADER or self._is_error_of_standby(code, event.node)
-        self._note(event.node, responds, event, sent_ns)
+        self._record(event.node, responds, event, sent_ns)
 
     def _is_error_of_standby(self, code: str, node: str) -> bool:
         """Returns True if a node that once served returns an error that a standby returned before the first fault."""
-        others = (codes for other, codes in self._early_errors.items() if other not in {node, *self._has_served})
-        return node in self._has_served and any(code in codes for codes in others)
+        standbys = self._early_errors.keys() - self._has_served
+        return node in self._has_served and any(code in self._early_errors[standby] for standby in standbys)
 
-    def _note(self, node: str, responds: bool, event: Event, sent_ns: int) -> None:
+    def _record(self, node: str, responds: bool, event: Event, sent_ns: int) -> None:
+        """Ends, starts or extends a node's silence, given the completion of a request."""
         if responds:
             self.forget(node)
             self._responded_ns[node] = event.time

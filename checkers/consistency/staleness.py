@@ -28,7 +28,6 @@ from raftstorm.checkers.history import PENDING, Operation
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""
 _BEGINNING: Final = -1
-_CHECK_INTERVAL: Final = 2048
 
 
 class StaleRead(NamedTuple):

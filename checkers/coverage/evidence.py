@@ -1,7 +1,8 @@
 """Works out what a run really tested. Finding no anomaly means little unless anomalies could have been seen.
 
-Each question below yields a fact or a gap. A gap is harmless if the run still tested what it was asked to, and then it
-is only stated. Any other gap makes the verdict unknown. Checkers add their own harmless gaps as `details["warnings"]`.
+`assess_run` asks whether the planned steps were done, the writes read back, all nodes reached, and so on. Each answer
+is a sentence about what was tested, or a `Gap`. A gap is harmless if the run still tested what it was asked to. Any
+other gap makes the verdict unknown. Checkers add their own harmless gaps as `details["warnings"]`.
 """
 
 from __future__ import annotations
@@ -14,12 +15,12 @@ from typing import Final
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
-from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership
+from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, is_up
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
 from raftstorm.checkers.cluster.version_changes import assess_changes
-from raftstorm.checkers.coverage.gaps import CoverageNote, unread_gap
+from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
 from raftstorm.checkers.coverage.run_outline import RunOutline
-from raftstorm.checkers.coverage.unread_writes import Key, read_keys, unread_writes, written_keys
+from raftstorm.checkers.coverage.unread_writes import read_keys, unread_writes, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.final_recovery import describe_silence, track_silences
@@ -59,12 +60,14 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
 
 
 def _planned_steps(history: History, run: RunOutline) -> Iterator[CoverageNote]:
+    """Yields a gap for the steps that were not done, one for each reason."""
     skipped: dict[tuple[str, bool], list[str]] = defaultdict(list)
     for step in run.steps:
-        reason = step.skipped or "no reason was recorded"
         if step.done:
             continue
-        if step.name == FINAL_READS and (progress := _describe_final_reads(history, run)):
+        reason = step.skipped or "no reason was recorded"
+        progress = _describe_final_reads(history, run) if step.name == FINAL_READS else ""
+        if progress:
             yield Gap("skipped-steps", f"The final reads did not finish ({reason}): {progress}.", step.harmless, 1)
         else:
             skipped[reason, step.harmless].append(step.name)
@@ -88,59 +91,56 @@ def _describe_final_reads(history: History, run: RunOutline) -> str:
 
 
 def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
-    """Only the final reads count: an earlier one may have come from a leader whose writes were rolled back."""
-    if run.final_reads_ns is None:  # the run is unknown already
+    """Reports whether the final reads covered every write.
+
+    An earlier read is weaker evidence, because it may have come from a leader whose writes were rolled back."""
+    if run.final_reads_ns is None:  # the verdict is unknown already
         return
     since = next((event.index for event in history.events if event.time >= run.final_reads_ns), len(history.events))
-    unread = unread_writes(history, since=since)
-    attempts = [op for op in history.operations if op.invoked >= since and not unread.keys().isdisjoint(_reads(op))]
-    attempted_keys = {key for op in attempts for key in _reads(op)}
-    never_read = unread_writes(history)
-    final_read_failed = {key: count for key, count in unread.items() if key in attempted_keys}
-    missing = never_read | final_read_failed
+    unread_at_end = unread_writes(history, since=since)
+    final_operations = [op for op in history.operations if op.invoked >= since]
+    failed_reads = [op for op in final_operations if not unread_at_end.keys().isdisjoint(read_keys(op.invoke))]
+    failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
+    missing = unread_writes(history) | {key: count for key, count in unread_at_end.items() if key in failed_keys}
     if missing:
-        remedy = (
-            f"The final reads failed with {_commonest_error(attempts)}: check that some node serves them after healing."
-            if attempts
-            else "No final read was sent for them: run the test again, with a workload that ends with final reads."
-        )
-        yield unread_gap(
-            missing, "no final read covered", f"so their loss would go unnoticed. {remedy}", harmless=False
-        )
-    elif unread:  # releases before 0.3 did not read retired keys again
-        yield unread_gap(unread, "only reads before the final ones saw", "so a later loss would not show.", True)
+        remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
+        if failed_reads:
+            error = _commonest_error(failed_reads)
+            remedy = f"The final reads failed with {error}: check that some node serves them after healing."
+        consequence = f"so their loss would go unnoticed. {remedy}"
+        yield unread_gap(missing, "No final read covered", consequence, harmless=False)
+    elif unread_at_end:  # releases before 0.3 did not read retired keys again
+        consequence = "so a later loss would not show."
+        yield unread_gap(unread_at_end, "Only reads before the final ones saw", consequence, harmless=True)
     elif any(op.outcome is EventType.OK and written_keys(op.invoke) for op in history.operations):
         yield "Every written key was read at the end."
 
 
-def _reads(op: Operation) -> Sequence[Key]:
-    return read_keys(op.invoke)
-
-
 def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
-    """A node that serves nothing is still reached if it answers, like a follower that rejects requests."""
+    """Reports whether clients reached every node. It is enough that a node answers, as a follower does by rejecting."""
     by_node: dict[str | None, list[Operation]] = defaultdict(list)
     for op in recording.history.operations:
         by_node[(op.completion or op.invoke).node].append(op)
     if by_node.keys() <= {None}:  # a plug-in's client need not name its node
         return
-    running = {str(poll.get("node")) for poll in recording.statuses if poll.get("role") not in (None, "unavailable")}
+    running = {str(poll.get("node")) for poll in recording.statuses if is_up(poll)}
     served = {node: by_node[node] for node in run.client_nodes if any(map(is_served, by_node[node]))}
     # A node that served nothing was never reached, was never used, or rejected every request.
     idle = [node for node in run.client_nodes if node not in served]
     unreached = [node for node in idle if not _answers(by_node[node], node in running)]
     unused = [node for node in idle if not by_node[node] and node not in unreached]
+    gaps = []
     if unreached:
-        yield _unreached_gap(unreached, by_node, run)
+        gaps.append(_unreached_gap(unreached, by_node, run))
     if unused:
-        yield Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused))
-    lapsed = [*_lapsed_nodes(recording, run, served)]
-    yield from lapsed
-    if run.client_nodes and not unreached and not unused and not lapsed:
+        gaps.append(Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused)))
+    gaps += _unrecovered_nodes(recording, run, served)
+    yield from gaps
+    if run.client_nodes and not gaps:
+        which = "every node" if running <= {*run.client_nodes} else "every node that serves them"
         errors = ", ".join(dict.fromkeys(_commonest_error(by_node[node]) for node in idle))
         rejecting = f"; {', '.join(idle)} served no request ({errors})" if idle else ""
-        has_other_nodes = not running <= {*run.client_nodes}
-        yield f"Clients reached every node{' that serves them' if has_other_nodes else ''}{rejecting}."
+        yield f"Clients reached {which}{rejecting}."
 
 
 def _unreached_gap(unreached: Sequence[str], by_node: Mapping[str | None, list[Operation]], run: RunOutline) -> Gap:
@@ -150,41 +150,49 @@ def _unreached_gap(unreached: Sequence[str], by_node: Mapping[str | None, list[O
     if len(unreached) < len(run.client_nodes):
         remedy = "See their logs, and check their client ports."
     text = f"Clients never reached {', '.join(unreached)} ({error}). {remedy}"
-    return Gap("unreached-nodes", text, False, len(unreached))
+    return Gap("unreached-nodes", text, harmless=False, count=len(unreached))
 
 
-def _lapsed_nodes(recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]) -> Iterator[Gap]:
-    """Finds the nodes that once served clients, but failed all their requests in the last round of final reads.
+def _unrecovered_nodes(
+    recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]
+) -> Iterator[Gap]:
+    """Yields a gap for each node that once served clients, but failed all of its last final reads.
 
-    That is harmless if the node refuses clients as a standby does, or if it is already reported as stuck."""
+    The gap is harmless if the node is up and refuses clients as a standby does. There is none for a node that was
+    silent beyond the recovery limit, because that is reported as an anomaly."""
     if run.final_reads_ns is None:
         return
-    roles = {poll.get("node"): poll.get("role") for poll in recording.statuses}
+    last_polls = {poll.get("node"): poll for poll in recording.statuses}
+    restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
+    occasion = "the final restart" if restarted else "healing"
     for node, operations in served.items():
         last = [op for op in operations if op.invoke.time >= run.final_reads_ns]
         if not last or any(is_served(op) or _error_code(op) == NOT_LEADER for op in last):
             continue
-        restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
-        text = (
-            f"{node} failed {'its only read' if len(last) == 1 else f'all {len(last):,} reads'} after "
-            f"{'the final restart' if restarted else 'healing'} ({_commonest_error(last)})."
-        )
         silence = track_silences(recording, run).current().get(node)
-        if silence is None and roles.get(node, "") not in (None, "unavailable"):
-            yield Gap("unrecovered-node", text, count=1)
-        elif silence is None:
-            yield Gap("unrecovered-node", f"{text} It was still unavailable at the end: see its log.", False, 1)
+        if silence is None:
+            reads = "its only read" if len(last) == 1 else f"all {len(last):,} reads"
+            is_available = node not in last_polls or is_up(last_polls[node])
+            advice = "" if is_available else " It was still unavailable at the end: see its log."
+            text = f"{node} failed {reads} after {occasion} ({_commonest_error(last)}).{advice}"
+            yield Gap("unrecovered-node", text, harmless=is_available, count=1)
         elif run.recovery is None or silence.length_s < run.recovery.limit_s:
-            text = f"{describe_silence(node, silence, recording.statuses)}. The run ended before the recovery limit."
-            yield Gap("unrecovered-node", f"{text} Replay it to see whether {node} is stuck or only slow.", False, 1)
+            text = (
+                f"{describe_silence(node, silence, recording.statuses)}. The run ended before the recovery limit. "
+                f"Replay it to see whether {node} is stuck or only slow."
+            )
+            yield Gap("unrecovered-node", text, harmless=False, count=1)
 
 
 def _answers(operations: Sequence[Operation], running: bool) -> bool:
-    """A published port accepts connections even if nothing listens behind it, so only a definite error is an answer."""
+    """Returns True unless the requests to a node that served none of them show that clients could not reach it."""
+    if any(_error_code(op) == NOT_LEADER for op in operations):
+        return True
+    # A published port accepts connections even if nothing listens behind it, so only a definite error is an answer.
     # Every unsuccessful read is recorded as FAIL, so only writes show whether an error was definite.
     requests = [*filter(is_write, operations)] or operations
-    errors = {_error_code(op) for op in requests if op.outcome is EventType.FAIL} - {*NOT_CONNECTED}
-    return any(_error_code(op) == NOT_LEADER for op in operations) or (running and (bool(errors) or not operations))
+    has_answer = any(op.outcome is EventType.FAIL and _error_code(op) not in NOT_CONNECTED for op in requests)
+    return running and (has_answer or not operations)
 
 
 def _error_code(op: Operation) -> str:
@@ -197,42 +205,43 @@ def _commonest_error(operations: Iterable[Operation]) -> str:
 
 
 def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
+    """Reports whether the faults caused a failover, in the cluster or in each of its replication groups."""
     groups = polled_groups(recording.statuses, recording.history.nemesis)
-    disturbed = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
+    had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
-    if "" in groups:
-        yield from _single_leader_changes(groups[""], run, disturbed, advice)
+    if "" in groups:  # the system declares no groups
+        if len(leaders := groups[""].usual_leaders) > 1:
+            yield Gap("undeclared-groups", f"{len(leaders)} nodes led without any fault. {DECLARE_GROUPS}")
+        if had_faults:
+            yield from _single_leader_changes(groups[""], run, advice)
         return
-    located = set(key_groups(recording.statuses).values())
-    used = [name for name in groups if name in located]
+    with_keys = set(key_groups(recording.statuses).values())
+    used = [name for name in groups if name in with_keys]
     yield from _groups_used(list(groups), used)
-    if not disturbed:
+    if not had_faults:
         return
-    if changed := [name for name, group in groups.items() if _changed_leader(group, run)]:
+    changed = [name for name, group in groups.items() if _changed_leader(group, run)]
+    unchanged = [name for name in used or groups if groups[name].leaderships and name not in changed]
+    if changed:
         yield f"Faults caused a change of leader in {_listed(changed)}."
-    if kept := [name for name in used or groups if groups[name].leaderships and name not in changed]:
-        yield Gap("undisturbed-leader", f"No failover was tested in {_listed(kept)}. {advice}", count=len(kept))
+    if unchanged:
+        text = f"No failover was tested in {_listed(unchanged)}. {advice}"
+        yield Gap("undisturbed-leader", text, count=len(unchanged))
 
 
-def _single_leader_changes(
-    group: ReplicationGroup, run: RunOutline, disturbed: bool, advice: str
-) -> Iterator[CoverageNote]:
-    if len(group.usual_leaders) > 1:
-        yield Gap("undeclared-groups", f"{len(group.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}")
-    if not disturbed:
-        return
-    held = {(each.node, each.term) for each in _during_main(group.leaderships, run)}
+def _single_leader_changes(group: ReplicationGroup, run: RunOutline, advice: str) -> Iterator[CoverageNote]:
+    leaderships = _during_main(group.leaderships, run)
+    leaders, terms = {each.node for each in leaderships}, {each.term for each in leaderships}
     if _changed_leader(group, run):
         yield "Faults caused a change of leader."
-    elif len(held) == 1:
-        node, _ = held.pop()
-        begin, end = run.main
+    elif len(leaders) == 1 and len(terms) > 1:
+        yield f"{leaders.pop()} was elected again, and no other node was seen to lead."
+    elif len(leaders) == 1:
+        node, (begin, end) = leaders.pop(), run.main
         deposed = any(begin <= each.time <= end and each.role != LEADER for each in group.timelines[node].states)
         led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
         yield Gap("undisturbed-leader", f"{led}, so no failover was tested. {advice}")
-    elif len({node for node, _ in held}) == 1:
-        yield f"{held.pop()[0]} was elected again, and no other node was seen to lead."
 
 
 def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:
@@ -259,11 +268,11 @@ def _groups_used(groups: Sequence[str], used: Sequence[str]) -> Iterator[Coverag
 
 
 def _listed(groups: Sequence[str]) -> str:
-    more = f" and {len(groups) - 3:,} more" if len(groups) > 4 else ""
-    return f"group{'s' if len(groups) > 1 else ''} {', '.join(groups[:3] if more else groups)}{more}"
+    return f"{'groups' if len(groups) > 1 else 'group'} {list_names(groups)}"
 
 
 def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[CoverageNote]:
+    """Reports a long time without a successful write. If it was unintended and took most of the run, it is fatal."""
     begin, end = run.main
     gap = longest_gap([op for op in operations if op.invoke.time <= end and is_write(op)])
     length_s, main_s = (min(gap.end, end) - gap.begin) / NS, (end - begin) / NS

@@ -39,26 +39,25 @@ class FaultCoverage:
     name: str = "faults"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        table = coverage(recording.history.nemesis, recording.requested_faults)
-        required = set(recording.requested_faults) - _optional_kinds(recording.history.nemesis)
-        requested = [row for row in table if row["kind"] in required]  # the rest were manual or triggered
-        idle = [row["kind"] for row in requested if not row["effective"] and row["reason"] == NO_TRAFFIC]
-        reasons = [
-            reason for row in requested if row["kind"] not in idle and (reason := _missing(row, recording.history))
-        ]
-        if idle:
+        nemesis = recording.history.nemesis
+        table = coverage(nemesis, recording.requested_faults)
+        required = set(recording.requested_faults) - _optional_kinds(nemesis)  # the rest were manual or triggered
+        missing = [row for row in table if row["kind"] in required and not row["effective"]]
+        reasons = [_why_missing(row, recording.history) for row in missing if row["reason"] != NO_TRAFFIC]
+        if idle := [row["kind"] for row in missing if row["reason"] == NO_TRAFFIC]:
             reasons.append(
                 f"no {' or '.join(idle)} fault affected any traffic between the nodes: target nodes and links that "
                 f"carry the system's messages, not stateless proxies, or run without {' and '.join(idle)}"
             )
-        if (bypass := _bypass(recording.history.nemesis)) and not any(bypass in reason for reason in reasons):
+        bypass = _bypass(nemesis)
+        if bypass and not any(bypass in reason for reason in reasons):
             reasons.append(f"traffic bypassed a partition: {bypass}")
         return Result(
             checker=self.name,
             verdict=Verdict.UNKNOWN if reasons else Verdict.VALID,
             reason="; ".join(reasons) or None,
             operations=sum(row["asked"] for row in table),
-            details={"faults": table, **_unfired_warning(recording.history.nemesis)},
+            details={"faults": table, **_unfired_warning(nemesis)},
         )
 
 
@@ -78,16 +77,14 @@ def _unfired_warning(nemesis: Sequence[Event]) -> dict[str, list[str]]:
     return {"warnings": [f"{subject} did not fire, waiting for {named}."]}
 
 
-def _missing(row: Mapping[str, Any], history: History) -> str | None:
-    if row["effective"]:
-        return None
+def _why_missing(row: Mapping[str, Any], history: History) -> str:
     if not row["asked"]:
         return f"no {row['kind']} was started: {_why_not_started(history)}"
     return f"no {row['kind']} took effect out of {row['asked']} requested ({row['reason']})"
 
 
 def _why_not_started(history: History) -> str:
-    """A schedule that waits for writes makes no progress while its earlier faults keep the cluster down."""
+    """Explains why a kind of fault never started. A schedule may have waited for writes during a long outage."""
     from raftstorm.checkers.invariants.outages import is_write, longest_gap  # numpy is slow to import
 
     faults = injected_faults(history.nemesis)
@@ -102,15 +99,13 @@ def _why_not_started(history: History) -> str:
 
 
 def _bypass(nemesis: Sequence[Event]) -> str | None:
-    """Describes the first time that traffic bypassed a partition.
-
-    A single bypass casts doubt on every partition of the run.
-    """
+    """Describes the first time that traffic bypassed a partition, which casts doubt on every partition of the run."""
     for event in nemesis:
         if isinstance(event.evidence, dict):
             for details in (event.evidence, event.evidence.get("begin")):
-                if isinstance(details, dict) and isinstance(found := details.get(BYPASS), list) and found:
-                    return str(found[0])
+                bypasses = details.get(BYPASS) if isinstance(details, dict) else None
+                if bypasses and isinstance(bypasses, list):
+                    return str(bypasses[0])
     return None
 
 
@@ -141,18 +136,19 @@ def affected_traffic(evidence: Any) -> int | None:
 def idle_faults(nemesis: Sequence[Event]) -> list[Event]:
     """Returns the event that confirmed each fault that went on to meet no traffic."""
     busy = {event.fault for event in nemesis if affected_traffic(event.evidence)}
-    verified = (event for event in nemesis if event.type is EventType.OK and _action(event) == "begin")
-    quiet = (event for event in verified if event.fault is not None and affected_traffic(event.evidence) == 0)
-    return [event for event in quiet if event.fault not in busy]
+    confirmed = [event for event in nemesis if event.fault and event.type is EventType.OK and _action(event) == "begin"]
+    return [event for event in confirmed if affected_traffic(event.evidence) == 0 and event.fault not in busy]
 
 
 def _count(row: dict[str, Any], event: Event) -> None:
-    ended = _action(event) == "end"
-    if event.type is EventType.INVOKE:
-        row["asked"] += not ended
+    if _action(event) == "end":
+        if event.type is EventType.OK:
+            row["lifted"] += 1
+    elif event.type is EventType.INVOKE:
+        row["asked"] += 1
     elif event.type is EventType.OK:
-        row["lifted" if ended else "effective"] += 1
-    elif not ended:
+        row["effective"] += 1
+    else:
         row["reason"] = event.error
 
 

@@ -1,8 +1,11 @@
-"""The gaps that any result can have. evidence.py finds those of a run, and needs numpy, which is slow to import."""
+"""Describes what a check did not cover, for both history files and runs.
+
+The gaps that only a run can have are in evidence.py, which needs numpy and is therefore slow to import.
+"""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 
 from raftstorm.checkers.coverage.unread_writes import Key, unread_writes
 from raftstorm.checkers.formatting.plural import plural
@@ -14,11 +17,11 @@ CoverageNote = str | Gap
 
 
 def assess_file(history: History) -> Iterator[CoverageNote]:
-    """Another tool decided what to read, so its unread writes are only counted."""
+    """Yields a harmless gap if a file has writes that no later read saw. Another tool decided what to read."""
     if history.functions >= {"send", "poll"} and "read" not in history.functions:
         return  # the offset checks count the messages that nobody saw
     if unread := unread_writes(history):
-        yield unread_gap(unread, "no later read saw", "so a loss would not show.", harmless=True)
+        yield unread_gap(unread, "No later read saw", "so a loss would not show.", harmless=True)
 
 
 def warnings_of(results: Iterable[Result]) -> Iterator[Gap]:
@@ -27,9 +30,17 @@ def warnings_of(results: Iterable[Result]) -> Iterator[Gap]:
             yield from (Gap(result.checker, str(text)) for text in warnings)
 
 
-def unread_gap(unread: Mapping[Key, int], who: str, consequence: str, harmless: bool) -> Gap:
+def unread_gap(unread: Mapping[Key, int], subject: str, consequence: str, harmless: bool) -> Gap:
+    """Describes the `unread` writes, as in "No later read saw 3 acknowledged writes to k1, so ..."."""
     total, names = sum(unread.values()), [key for key in unread if key is not None]
-    more = f" and {len(names) - 3:,} more keys" if len(names) > 4 else ""
-    keys = f" to {', '.join(names[:3] if more else names)}{more}" if names else ""
-    text = f"{who.capitalize()} {plural(total, 'acknowledged write')}{keys}, {consequence}"
-    return Gap("unread-writes", text, harmless, total)
+    keys = f" to {list_names(names, 'more keys')}" if names else ""
+    return Gap(
+        "unread-writes", f"{subject} {plural(total, 'acknowledged write')}{keys}, {consequence}", harmless, total
+    )
+
+
+def list_names(names: Sequence[str], more: str = "more") -> str:
+    """Lists up to four names, or else the first three and the number of the others."""
+    if len(names) <= 4:
+        return ", ".join(names)
+    return f"{', '.join(names[:3])} and {len(names) - 3:,} {more}"

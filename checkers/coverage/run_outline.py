@@ -1,4 +1,7 @@
-"""The facts about a run that evidence.py assesses. Every run imports them at start-up, so they avoid numpy."""
+"""The facts about a run that evidence.py assesses.
+
+They are separate because every run imports them at start-up, and evidence.py needs numpy, which is slow to import.
+"""
 
 from __future__ import annotations
 
@@ -40,7 +43,7 @@ class PlannedStep(msgspec.Struct, omit_defaults=True):
 
 @dataclass(frozen=True, kw_only=True)
 class RunOutline:
-    """What the questions need from run.json. Times are nanoseconds since the run began."""
+    """What the assessment needs from run.json. Times are nanoseconds since the run began."""
 
     main: tuple[int, int]
     """The start and the end of the main phase."""

@@ -15,7 +15,7 @@ from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.formatting.operation_text import fault_label
-from raftstorm.checkers.history import Operation
+from raftstorm.checkers.history import PENDING, History, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.outages import (
@@ -37,7 +37,8 @@ ALL: Final = "all operations"
 class Availability:
     """Measures availability for each named group in `workloads`, or for all operations together.
 
-    `min_share` is between 0 and 1. `max_recovery_s` applies only to recoveries that no other fault disturbed.
+    `min_share` is between 0 and 1. `max_recovery_s` applies only to recoveries that no other fault disturbed. The
+    result's details hold the rows of outages.py, recovery_time.py and failover_time.py.
     """
 
     workloads: Mapping[str, Callable[[Operation], bool]] = field(default_factory=dict)
@@ -47,57 +48,57 @@ class Availability:
     name: str = "availability"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        operations = without_follower_rejections(recording.history.operations)
-        restart = next((event.index for event in recording.history.nemesis if event.f == FINAL_RESTART), None)
-        if restart is not None:  # the harness stops all nodes and clients there, which is no outage
-            operations = [operation for operation in operations if operation.invoked < restart]
-        end_ns = max((op.done_ns for op in operations), default=0)
-        width = width_s(end_ns)
-        groups = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
-        faults = injected_faults(recording.history.nemesis, operations, recording.exits)
-        recovery = Recovery(operations, recording.history.nemesis, faults)
-        pauses = [Gap(*pause) for pause in recovery.pauses]
-        rows = [
-            served_row(name, own, width, end_ns, pauses) for name, own in (groups or {ALL: list(operations)}).items()
-        ]
-        budget.spend()
-        nodes = [served_row(node, own, width, end_ns, pauses) for node, own in sorted(_by_node(operations).items())]
+        nemesis = recording.history.nemesis
+        operations = _measured_operations(recording.history)
+        faults = injected_faults(nemesis, operations, recording.exits)
+        recovery = Recovery(operations, nemesis, faults)
+        by_workload = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
         by_group = operations_by_group(operations, recording.statuses)
-        group_rows = [served_row(name, own, width, end_ns, pauses) for name, own in by_group.items()]
-        recovered = recovery.rows()
-        for own in by_group.values():
-            _keep_slower(recovered, Recovery(own, recording.history.nemesis, faults).rows(), own)
+
+        end_ns = max((op.done_ns for op in operations), default=0)
+        width, pauses = width_s(end_ns), [Gap(*pause) for pause in recovery.pauses]
+
+        def served_rows(parts: Mapping[str, Sequence[Operation]]) -> list[dict[str, Any]]:
+            return [served_row(name, part, width, end_ns, pauses) for name, part in parts.items()]
+
+        workload_rows, group_rows = served_rows(by_workload or {ALL: operations}), served_rows(by_group)
+        budget.spend()
+        recovery_rows = recovery.rows()
+        for part in by_group.values():
+            _keep_slower(recovery_rows, Recovery(part, nemesis, faults).rows(), part)
         failovers = measure_failovers(operations, recovery.faults, recording.statuses, recovery.pauses)
+
         findings = Findings()
-        self._check_limits(findings, [*rows, *(row | {"name": f"group {row['name']}"} for row in group_rows)])
-        warnings = self._check_recoveries(findings, recovered, recovery.last_calls_ns)
+        for row in workload_rows:
+            self._check_limits(findings, row["name"], row)
+        for row in group_rows:
+            self._check_limits(findings, f"group {row['name']}", row)
+        warnings = self._check_recoveries(findings, recovery_rows, recovery)
         return findings.result(
             self.name,
             self._guarantee(),
             operations=len(operations),
-            workloads=rows,
-            nodes=nodes,
+            workloads=workload_rows,
+            nodes=served_rows(_by_node(operations)),
             width_s=width,
             normal_per_s=recovery.normal,
-            recovery=recovered,
+            recovery=recovery_rows,
             warnings=warnings,
-            recovery_by_kind=by_kind(recovered),
+            recovery_by_kind=by_kind(recovery_rows),
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
             groups=group_rows,
         )
 
-    def _check_recoveries(
-        self, findings: Findings, rows: Sequence[Mapping[str, Any]], last_calls_ns: Sequence[int]
-    ) -> list[str]:
+    def _check_recoveries(self, findings: Findings, rows: Sequence[Mapping[str, Any]], recovery: Recovery) -> list[str]:
         """Compares the undisturbed recoveries with the limit, and returns a warning if there are others."""
         if self.max_recovery_s is None:
             return []
         healed = [row for row in rows if row["lifted_s"] is not None]
-        for row in healed:
-            if not row["meanwhile"]:
-                _check_recovery(findings, self.max_recovery_s, row, last_calls_ns)
-        skipped = sum(bool(row["meanwhile"]) for row in healed)
+        undisturbed = [row for row in healed if not row["meanwhile"]]
+        for row in undisturbed:
+            _check_recovery(findings, self.max_recovery_s, row, recovery)
+        skipped = len(healed) - len(undisturbed)
         text = (
             f"The recovery time was not checked after {skipped} of {len(healed)} faults, because another fault was "
             "active or the load was paused. To check more, use fewer kinds of fault or a longer --nemesis-interval."
@@ -105,64 +106,65 @@ class Availability:
         return [text] if skipped else []
 
     def _guarantee(self) -> str:
-        limits = [
-            f"at least {self.min_share:.1%} of the operations are served" if self.min_share is not None else "",
-            f"no gap is longer than {self.longest_gap_s:g} s" if self.longest_gap_s is not None else "",
-            f"writes are served again within {self.max_recovery_s:g} s of the end of a fault"
-            if self.max_recovery_s is not None
-            else "",
-        ]
-        kept = ", and ".join(limit for limit in limits if limit)
-        return f"As configured, {kept}." if kept else INFORMATIONAL
+        limits = []
+        if self.min_share is not None:
+            limits.append(f"at least {self.min_share:.1%} of the operations are served")
+        if self.longest_gap_s is not None:
+            limits.append(f"no gap is longer than {self.longest_gap_s:g} s")
+        if self.max_recovery_s is not None:
+            limits.append(f"writes are served again within {self.max_recovery_s:g} s of the end of a fault")
+        return f"As configured, {', and '.join(limits)}." if limits else INFORMATIONAL
 
-    def _check_limits(self, findings: Findings, rows: Sequence[Mapping[str, Any]]) -> None:
-        for row in rows:
-            share, gap_s = row["share"], row["longest_gap_s"]
-            if self.min_share is not None and share is not None and share < self.min_share:
-                text = f"{row['name']}: {share:.2%} served, below the minimum of {self.min_share:.2%}"
-                _report(findings, "too-little-served", text)
-            if self.longest_gap_s is not None and gap_s > self.longest_gap_s:
-                since = f"{row['longest_gap_from_s']:.3f} s"
-                text = f"{row['name']}: nothing was served for {gap_s:.3f} s starting at {since}"
-                _report(findings, "long-gap", f"{text}; the limit is {self.longest_gap_s:g} s")
+    def _check_limits(self, findings: Findings, name: str, row: Mapping[str, Any]) -> None:
+        share, gap_s = row["share"], row["longest_gap_s"]
+        if self.min_share is not None and share is not None and share < self.min_share:
+            findings.report(
+                "too-little-served", f"{name}: {share:.2%} served, below the minimum of {self.min_share:.2%}"
+            )
+        if self.longest_gap_s is not None and gap_s > self.longest_gap_s:
+            gap = f"{gap_s:.3f} s starting at {row['longest_gap_from_s']:.3f} s"
+            findings.report("long-gap", f"{name}: nothing was served for {gap}; the limit is {self.longest_gap_s:g} s")
+
+
+def _measured_operations(history: History) -> Sequence[Operation]:
+    """Leaves out the operations from the final restart on. The harness stops all nodes there, which is no outage."""
+    restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), PENDING)
+    return [op for op in without_follower_rejections(history.operations) if op.invoked < restart]
 
 
 def _keep_slower(
     rows: Sequence[dict[str, Any]], group_rows: Sequence[Mapping[str, Any]], operations: Sequence[Operation]
 ) -> None:
     """Raises each recovery time to that of a replication group, since the cluster recovers with its last group."""
-    writes = list(filter(is_write, operations))
-    for row, own in zip(rows, group_rows, strict=True):
-        for name, requests in (("first_ok_ms", operations), ("first_write_ms", writes)):
-            if None not in (row[name], own[name]) and own[name] > row[name]:
-                healed_ns = round(row["lifted_s"] * NS)
-                if was_in_demand(requests, healed_ns, healed_ns + round(own[name] * 1e6)):
-                    row[name], row["meanwhile"] = own[name], [*dict.fromkeys([*row["meanwhile"], *own["meanwhile"]])]
+    requests = {"first_ok_ms": operations, "first_write_ms": list(filter(is_write, operations))}
+    for row, group_row in zip(rows, group_rows, strict=True):
+        for column in requests:
+            group_ms = group_row[column]
+            if row[column] is None or group_ms is None or group_ms <= row[column]:
+                continue
+            healed_ns = round(row["lifted_s"] * NS)
+            if was_in_demand(requests[column], healed_ns, healed_ns + round(group_ms * 1e6)):
+                row[column] = group_ms
+                row["meanwhile"] = list(dict.fromkeys(row["meanwhile"] + group_row["meanwhile"]))
 
 
-def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], last_calls_ns: Sequence[int]) -> None:
-    """Reports a slow recovery, unless clients stopped sending requests before the limit.
-
-    `last_calls_ns` holds the times of the last request and the last write.
-    """
-    named = zip(("first_ok_ms", "first_write_ms"), ("operation", "write"), last_calls_ns, strict=True)
-    for name, what, last_ns in named:
-        time_ms = row[name]
-        late = last_ns / NS - row["lifted_s"] > limit_s if time_ms is None else time_ms > 1000 * limit_s
-        if late:
-            outcome = f"no further {what} was served"
-            if time_ms is not None:
-                outcome = f"the next {what} was served only after {time_ms / 1000:.3f} s"
-            text = (
-                f"after fault {fault_label(row['fault'])}, a {row['kind']} that was healed at {row['lifted_s']:.3f} s, "
-                f"{outcome}; the limit is {limit_s:g} s"
-            )
-            _report(findings, "slow-recovery", text)
-            return
+def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], recovery: Recovery) -> None:
+    """Reports a slow recovery from one fault."""
+    healed_s = row["lifted_s"]
+    outcome = _describe_delay("operation", row["first_ok_ms"], recovery.last_request_ns / NS - healed_s, limit_s)
+    outcome = outcome or _describe_delay(
+        "write", row["first_write_ms"], recovery.last_write_ns / NS - healed_s, limit_s
+    )
+    if outcome:
+        fault = f"fault {fault_label(row['fault'])}, a {row['kind']} that was healed at {healed_s:.3f} s"
+        findings.report("slow-recovery", f"after {fault}, {outcome}; the limit is {limit_s:g} s")
 
 
-def _report(findings: Findings, kind: str, text: str) -> None:
-    findings.add(kind, lambda: (text, ()))
+def _describe_delay(what: str, served_ms: float | None, tried_for_s: float, limit_s: float) -> str:
+    """Returns "" if a request was served within the limit, or if clients stopped trying before the limit."""
+    if served_ms is None:
+        return f"no further {what} was served" if tried_for_s > limit_s else ""
+    return f"the next {what} was served only after {served_ms / 1000:.3f} s" if served_ms > 1000 * limit_s else ""
 
 
 def _by_node(operations: Sequence[Operation]) -> dict[str, list[Operation]]:
@@ -170,4 +172,4 @@ def _by_node(operations: Sequence[Operation]) -> dict[str, list[Operation]]:
     for op in operations:
         if (node := op.node) is not None:
             nodes.setdefault(node, []).append(op)
-    return nodes
+    return dict(sorted(nodes.items()))

@@ -47,8 +47,8 @@ class ConvergentCounter:
                     hint = "a non-negative integer (see pn-counter)" if self.grow_only else "an integer"
                     raise ModelMismatch(add.invoked, f"add needs {hint}, not {value(add.value)}")
             self._check_range(operations, adds, findings)
-            marked = _final_reads(operations)
-            reads = marked or _last_reads(operations)
+            final_reads = _final_reads(operations)
+            reads = final_reads or _last_reads(operations)
             checked += len(reads)
             if not reads:
                 unknown = "no final read succeeded"
@@ -56,7 +56,7 @@ class ConvergentCounter:
                 sums = self._possible_sums(adds, read, budget)
                 if canonical(read.value) in sums:
                     continue
-                if marked:
+                if final_reads:
                     _report_wrong_sum(findings, read, sums)
                 elif any(map(is_final, operations)):
                     unknown = "no final read succeeded, and the last reads before them had not converged"
@@ -67,6 +67,7 @@ class ConvergentCounter:
     def _check_range(self, operations: Sequence[Operation], adds: Sequence[Operation], findings: Findings) -> None:
         """Reports ordinary reads that no amount of staleness explains. A replica may not have its initial value yet."""
         invoked = [add.invoked for add in adds]
+        # At position n, these hold the bounds of the counter once the first n adds have been invoked.
         lowest = [*accumulate((min(add.value, 0) for add in adds), initial=min(self.initial, 0))]
         highest = [*accumulate((max(add.value, 0) for add in adds), initial=max(self.initial, 0))]
         for read in operations:
@@ -76,9 +77,12 @@ class ConvergentCounter:
                 raise ModelMismatch(read.invoked, f"a read must return an integer, not {value(read.value)}")
             count = bisect_left(invoked, read.returned)
             if not lowest[count] <= read.value <= highest[count]:
-                _report_out_of_range(findings, read, lowest[count], highest[count])
+                allowed = f"{lowest[count]} to {highest[count]}"
+                text = f"process {read.process} read {value(read.value)}, but the adds by then allow only {allowed}"
+                findings.report("impossible-value", text, read, key=read.key)
 
     def _possible_sums(self, adds: Sequence[Operation], read: Operation, budget: Budget) -> set[int]:
+        """Returns the values that a final read may see. An add that overlaps it may or may not be included."""
         sums = {self.initial + sum(add.value for add in adds if add.returned < read.invoked)}
         for add in adds:
             if add.returned > read.invoked and add.invoked < read.returned:
@@ -89,17 +93,10 @@ class ConvergentCounter:
         return sums
 
 
-def _report_out_of_range(findings: Findings, read: Operation, lowest: int, highest: int) -> None:
-    text = f"process {read.process} read {value(read.value)}, but the adds by then allow only {lowest} to {highest}"
-    findings.add("impossible-value", lambda: (text, (read,)), key=read.key)
-
-
 def _report_wrong_sum(findings: Findings, read: Operation, sums: set[int]) -> None:
-    text = (
-        f"process {read.process}'s final read returned {value(read.value)}, but the adds sum to "
-        f"{'one of ' if len(sums) > 1 else ''}{listing(sorted(sums))}"
-    )
-    findings.add("wrong-final-value", lambda: (text, (read,)), key=read.key)
+    expected = f"one of {listing(sorted(sums))}" if len(sums) > 1 else listing(sorted(sums))
+    text = f"process {read.process}'s final read returned {value(read.value)}, but the adds sum to {expected}"
+    findings.report("wrong-final-value", text, read, key=read.key)
 
 
 @dataclass(frozen=True)
@@ -119,9 +116,12 @@ class ConvergentSet:
             return result
         if result.details.get("lost"):
             result.verdict, result.reason = Verdict.UNKNOWN, "elements were still missing, but may have come later"
+        # Each later reason for an unknown verdict replaces the earlier ones, and an anomaly replaces them all.
         for operations in keys.values():
             reads = _final_reads(operations)
-            result.anomalies += filter(None, (_missing_element(operations, read) for read in reads))
+            for read in reads:
+                if anomaly := _missing_element(operations, read):
+                    result.anomalies.append(anomaly)
             if not reads and not _last_reads(operations):
                 result.verdict, result.reason = Verdict.UNKNOWN, "no read succeeded after the last add"
         if not any(op.f == "add" and op.outcome is not EventType.FAIL for op in recording.history.operations):
@@ -132,7 +132,7 @@ class ConvergentSet:
 
 
 def _awaits_final_reads(operations: Sequence[Operation]) -> bool:
-    """Returns True if a run is still going or has ended early. Imported histories have no read modes."""
+    """Returns True if our own run has not got to its final reads. Only our runs mark reads as eventual."""
     return any(op.invoke.read == "eventual" for op in operations) and not _final_reads(operations)
 
 
@@ -154,4 +154,5 @@ def _last_reads(operations: Sequence[Operation]) -> list[Operation]:
     """Returns each process's last successful read, if it began after the last acknowledged add."""
     successful = [op for op in operations if op.outcome is EventType.OK]
     last_add = max((op.returned for op in successful if op.f == "add"), default=-1)
-    return [*{op.process: op for op in successful if op.f == "read" and op.invoked > last_add}.values()]
+    last_by_process = {op.process: op for op in successful if op.f == "read" and op.invoked > last_add}
+    return list(last_by_process.values())

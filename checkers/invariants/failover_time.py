@@ -1,16 +1,18 @@
 """Measures failover time: from a fault that removes the leader, to the first write that a new leader acknowledges.
 
-The status polls identify the leader. A fault removes it if the leader was connected to a majority before the fault and
-is not afterwards, while some other node still is. If the leader outlasts the fault, there was no failover.
+**Which faults count.** The status polls identify the leader. A fault removes it if the leader was connected to a
+majority before the fault and is not afterwards, while some other node still is. If the same node still leads after the
+fault, there was no failover. A failover during which the user paused the load cannot be measured.
 
-Nodes of a supporting tier, such as a lock service, never lead, and each such tier has its own majority. The leader
-needs all of them. The replicas may need no majority of their own, which shows if a new leader appears during the fault.
-The same holds for a replication group, whose leader other groups may elect. Only writes to its own keys count for it.
+**Tiers and groups.** A system may have supporting tiers, such as a lock service, whose nodes never lead. The leader
+then needs a majority of every tier. In a sharded system, each replication group is measured separately, by the writes
+to its own keys. In both cases, other nodes may elect the leader, so the replicas may need no majority of their own. We
+assume so if a new leader appears during the fault.
 
-The time at which a real fault took effect is known only as an interval. A failover counts from its start, but only
-writes that were invoked after its end count. An isolated leader may acknowledge even those, so a write must also go
-through another node, and complete after the new leader was last seen to follow the old one. The result is thus an upper
-bound, whose resolution depends on the write rate. A failover during which the user paused the load cannot be measured.
+**Precision.** The time at which a real fault took effect is known only as an interval. A failover counts from its
+start, but only writes that were invoked after its end count. An isolated leader may acknowledge even those, so a write
+must also go through another node, and complete after the new leader was last seen to follow the old one. The result is
+thus an upper bound, whose resolution depends on the write rate.
 """
 
 from __future__ import annotations
@@ -63,13 +65,14 @@ def measure_failovers(
     polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
     writes = [operation for operation in operations if is_write(operation)]
     writes_of = {"": writes} | operations_by_group(writes, polls)
-    supporting = _tiers(polls)[1:]
+    _, *supporting = _tiers(polls)
     rows: list[dict[str, Any]] = []
-    for name, own in (polls_by_group(polls) or {"": polls}).items():
+    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():  # "" is an unsharded cluster
         if name in writes_of:
-            leaders = ReplicationGroup(timelines_from_statuses(own), name, faults[0].from_ns)
-            last_poll_ns = own[-1]["time"] if own else 0
-            group = _Group(leaders, [_tiers(own)[0], *supporting], last_poll_ns, writes_of[name])
+            leaders = ReplicationGroup(timelines_from_statuses(group_polls), name, faults[0].from_ns)
+            replicas, *_ = _tiers(group_polls)
+            last_poll_ns = group_polls[-1]["time"] if group_polls else 0
+            group = _Group(leaders, [replicas, *supporting], last_poll_ns, writes_of[name])
             rows += _failovers(group, outages, load_pauses)
     order = [fault.id for fault in outages]
     return sorted(rows, key=lambda row: order.index(row["fault"]))
@@ -88,6 +91,7 @@ class _Group:
 def _failovers(
     group: _Group, outages: Sequence[FaultInterval], load_pauses: Sequence[Period]
 ) -> Iterator[dict[str, Any]]:
+    """Yields a row for each outage that caused a measurable failover in a group."""
     served = sorted(filter(is_served, group.writes), key=attrgetter("done_ns"))
     last_write_ns = max((write.invoke.time for write in group.writes), default=0)
     for index, fault in enumerate(outages):
@@ -181,13 +185,12 @@ def _next_leader(group: ReplicationGroup, time_ns: int) -> str | None:
 
 def _next_election(group: ReplicationGroup, old: NodeState, start_ns: int) -> Election | None:
     """Returns when another node first replaced the `old` leader. In a system without terms, they are all 0."""
-    new = next(
-        (each for each in group.leading_after(start_ns - 1) if each.node != old.node and each.term >= old.term), None
-    )
-    if new is None:
-        return None
-    earlier = (each.time for each in group.timelines[new.node].states if each.time < new.time and each.term <= old.term)
-    return Election(max([start_ns, *earlier]), new.time)
+    for new in group.leading_after(start_ns - 1):
+        if new.node != old.node and new.term >= old.term:
+            states = group.timelines[new.node].states
+            seen_in_old_term_ns = [each.time for each in states if each.time < new.time and each.term <= old.term]
+            return Election(max([start_ns, *seen_in_old_term_ns]), new.time)
+    return None
 
 
 def _first_write_ns(served: Sequence[Operation], invoked_ns: int, done_after_ns: int, old_leader: str) -> int | None:
@@ -201,7 +204,8 @@ def _removes_leader(
 ) -> bool:
     if any(other.effects & OPAQUE for other in (*active, fault)):
         return False
-    return bool(_with_quorum({leader}, tiers, active) - _with_quorum({leader}, tiers, [*active, fault]))
+    had_quorum = leader in _with_quorum({leader}, tiers, active)
+    return had_quorum and leader not in _with_quorum({leader}, tiers, [*active, fault])
 
 
 def _with_quorum(nodes: Set[str], tiers: Sequence[Set[str]], faults: Sequence[FaultInterval]) -> set[str]:

@@ -1,8 +1,11 @@
 """Checks that the cluster and each of its nodes recover once all faults are healed.
 
-The evidence is the requests that were still failing when the run ended, and the status polls of a cluster that elected
-no leader. A run waits out its recovery limit for both (harness/run/driver/recovery_wait.py). If it ended sooner, this
-checker finds nothing, and coverage/evidence.py makes the verdict unknown.
+There are two kinds of evidence: requests that were still failing when the run ended (cluster/silences.py), and status
+polls that show no leader, or several. There are also two limits: the system's own, in `run.recovery`, and the user's
+--max-recovery, which applies only to the polls.
+
+A run waits for recovery until the limit (harness/run/driver/recovery_wait.py). If it ended sooner, this checker finds
+nothing, and coverage/evidence.py makes the verdict unknown.
 """
 
 from __future__ import annotations
@@ -15,11 +18,9 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.cluster.leadership import polled_groups
-from raftstorm.checkers.cluster.node_timelines import LEADER
+from raftstorm.checkers.cluster.node_timelines import LEADER, is_up
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group
-from raftstorm.checkers.cluster.silences import CLUSTER, Silence, Silences
-from raftstorm.checkers.cluster.silences import NO_RECOVERY as NO_RECOVERY
-from raftstorm.checkers.cluster.silences import STUCK_NODE as STUCK_NODE
+from raftstorm.checkers.cluster.silences import CLUSTER, NO_RECOVERY, STUCK_NODE, Silence, Silences
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
@@ -33,7 +34,7 @@ Polls = Sequence[Mapping[str, Any]]
 NAME: Final = "recovery"
 SERVING_ROLES: Final = (LEADER, "ready")
 SEVERAL_LEADERS_S: Final = 20.0
-"""Several leaders count after this long even if the limit is higher, because a run does not wait much longer."""
+"""Several leaders are an anomaly after this long even if the limit is higher, since a run does not wait much longer."""
 POLL_GAP_S: Final = 1.5
 """The last poll may precede the end of the wait by this much."""
 
@@ -43,14 +44,14 @@ def check_final_recovery(
 ) -> Result | None:
     """Returns a result only if something did not recover. On an overloaded machine, its verdict is unknown.
 
-    `max_recovery_s` is the user's limit for the cluster. The silence of a node that has `crashed` is no second failure.
+    `max_recovery_s` is the user's limit. The `crashed` nodes have been reported already, and are left out.
     """
     healed = next((each for each in recording.history.nemesis if each.f == HEAL and each.type is EventType.OK), None)
     if healed is None or (run.recovery is None and max_recovery_s is None):
         return None
     anomalies = [] if max_recovery_s is None else [*_after_healing(recording, healed, max_recovery_s)]
     if run.recovery is not None and all(each.kind != NO_RECOVERY for each in anomalies):
-        anomalies += _unrecovered(recording, run, healed, run.recovery.limit_s, crashed)
+        anomalies += _unrecovered(recording, run, healed, crashed)
     if not anomalies:
         return None
     if run.overloaded:
@@ -71,13 +72,14 @@ def excuse_slow_recovery(result: Result) -> Result:
 def track_silences(recording: Recording, run: RunOutline) -> Silences:
     """Returns the state of the nodes at the end of a run."""
     silences = Silences(run.client_nodes, durable=run.recovery is None or run.recovery.durable)
+    # A system that needs a hook in order to recover gets it just before the final reads. Its silences count from then.
     assisted_ns = run.final_reads_ns if run.recovery is not None and run.recovery.assisted else None
     sources: list[Sequence[Event | Mapping[str, Any]]] = [recording.history.events, recording.statuses]
     for record in merge(*sources, key=_time_of):
         if not isinstance(record, Event):
-            silences.observe_poll(record["node"], record["time"], _is_up(record))
+            silences.observe_poll(record["node"], record["time"], is_up(record))
             continue
-        if assisted_ns is not None and record.time >= assisted_ns:  # the first event after the hook
+        if assisted_ns is not None and record.time >= assisted_ns:
             silences.restart(record.time)
             assisted_ns = None
         silences.observe(record)
@@ -97,38 +99,31 @@ def describe_silence(node: str, silence: Silence, polls: Polls) -> str:
         evidence.append(f"at the end {_states(polls)}")
     elif (last := _last_polls(polls).get(node)) is not None:
         answers = f"its status() still answered ({last.get('role')})"
-        evidence.append(answers if _is_up(last) else "its status() did not answer")
+        evidence.append(answers if is_up(last) else "its status() did not answer")
     return f"{text}: {', and '.join(evidence)}" if evidence else text
 
 
-def _unrecovered(
-    recording: Recording, run: RunOutline, healed: Event, limit_s: float, crashed: Collection[str]
-) -> list[Anomaly]:
-    """Returns the failure of the cluster, or else those of single nodes."""
+def _unrecovered(recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]) -> list[Anomaly]:
+    """Applies the system's own limit. Returns the failure of the whole cluster, or else those of single nodes."""
     assert run.recovery is not None
-    silences = track_silences(recording, run)
-    disturbance = _last_disturbance(recording, healed)
-    is_waiting_for_hook = run.recovery.assisted and (run.final_reads_ns or 0) < disturbance.time
-    if is_waiting_for_hook:
+    limit_s, polls = run.recovery.limit_s, recording.statuses
+    last_disturbance = next((each for each in reversed(recording.history.nemesis) if each.f == FINAL_RESTART), healed)
+    ended_before_hook = run.recovery.assisted and (run.final_reads_ns or 0) < last_disturbance.time
+    if ended_before_hook:
         return []
-    # Requests after the main phase have a longer timeout, so they tell a stuck node from a slow one.
+    silences = track_silences(recording, run)
+    # Only requests after the healing have a timeout long enough to tell a stuck node from a slow one.
     silent = {
         node: silence
         for node, silence in silences.current().items()
         if silence.length_s >= limit_s and silence.until_ns > healed.time
     }
-    leaderless = list(_leaderless(recording, disturbance, limit_s, slack_s=POLL_GAP_S))
-    if leaderless or CLUSTER in silent:
-        if crashed or CLUSTER in silences.excused():
-            return []
-        if leaderless:
-            return leaderless
-        silent = {CLUSTER: silent[CLUSTER]}
-    return [
-        _silence_anomaly(node, silence, recording.statuses, limit_s)
-        for node, silence in sorted(silent.items())
-        if node not in crashed
-    ]
+    leaderless = list(_leaderless(recording, last_disturbance, limit_s, slack_s=POLL_GAP_S))
+    if not leaderless and CLUSTER not in silent:
+        return [_silence_anomaly(node, silent[node], polls, limit_s) for node in sorted(silent) if node not in crashed]
+    if crashed or CLUSTER in silences.excused():
+        return []
+    return leaderless or [_silence_anomaly(CLUSTER, silent[CLUSTER], polls, limit_s)]
 
 
 def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
@@ -137,10 +132,6 @@ def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) 
     if node == CLUSTER:
         return Anomaly(kind=NO_RECOVERY, text=text, details=details)
     return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
-
-
-def _last_disturbance(recording: Recording, healed: Event) -> Event:
-    return next((event for event in reversed(recording.history.nemesis) if event.f == FINAL_RESTART), healed)
 
 
 def _after_healing(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
@@ -165,18 +156,20 @@ def _after_healing(recording: Recording, healed: Event, limit_s: float) -> Itera
 def _leaderless(
     recording: Recording, after: Event, limit_s: float, end_ns: float = inf, slack_s: float = 0
 ) -> Iterator[Anomaly]:
-    """Yields the groups in which no node led or served for the limit, after the healing or the final restart."""
+    """Yields an anomaly for each group in which no node led or served for `limit_s` after an event.
+
+    Only polls before `end_ns` count. If a group never recovered, its polls may fall short of the limit by `slack_s`."""
     if after.type is not EventType.OK:
         return
     polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
     for name, own in (polls_by_group(polls) or {"": polls}).items():
         serving_ns = [poll["time"] for poll in own if poll.get("role") in SERVING_ROLES]
-        later = [poll for poll in own if poll["time"] > after.time]
+        has_served_before = bool(serving_ns) and serving_ns[0] <= after.time
         recovered_ns = next((time for time in serving_ns if time > after.time), inf)
-        without = [poll for poll in later if poll["time"] < recovered_ns]
-        if not without or not serving_ns or serving_ns[0] > after.time:
+        outage_polls = [poll for poll in own if after.time < poll["time"] < recovered_ns]
+        if not has_served_before or not outage_polls:
             continue
-        until_ns = without[-1]["time"]
+        until_ns = outage_polls[-1]["time"]
         waited_s = (until_ns - after.time) / NS
         if waited_s + (slack_s if recovered_ns == inf else 0) <= limit_s:
             continue
@@ -184,11 +177,10 @@ def _leaderless(
         if name:
             operations = operations_by_group(operations, polls).get(name, ())
         if not _has_quorum(operations, after.time, min(recovered_ns, end_ns)):
-            what = "all faults were healed" if after.f == HEAL else "the final restart"
+            occasion = "all faults were healed" if after.f == HEAL else "the final restart"
             text = (
-                f"no node{_in_group(name)} led or served in the {max(waited_s, limit_s):.0f} s after "
-                f"{what} at {after.time / NS:.1f} s: "
-                f"{_states(without)}; the limit is {limit_s:g} s"
+                f"no node{_in_group(name)} led or served in the {max(waited_s, limit_s):.0f} s after {occasion} at "
+                f"{after.time / NS:.1f} s: {_states(outage_polls)}; the limit is {limit_s:g} s"
             )
             yield Anomaly(kind=NO_RECOVERY, text=text, details={"time": after.time, "until": until_ns})
 
@@ -210,10 +202,6 @@ def _states(polls: Polls) -> str:
 
 def _time_of(record: Event | Mapping[str, Any]) -> int:
     return record.time if isinstance(record, Event) else int(record["time"])
-
-
-def _is_up(poll: Mapping[str, Any]) -> bool:
-    return poll.get("role") not in (None, "unavailable")
 
 
 def _last_polls(polls: Polls) -> dict[str, Mapping[str, Any]]:

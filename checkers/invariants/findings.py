@@ -76,6 +76,10 @@ class Findings:
             indexes = sorted({op.invoked for op in operations})
             self._anomalies.append(Anomaly(kind=kind, text=text, operations=indexes, key=key, details=details))
 
+    def report(self, kind: str, text: str, *operations: Operation, key: str | None = None, **details: Any) -> None:
+        """Records a finding whose description is cheap enough to build every time."""
+        self.add(kind, lambda: (text, operations), key=key, **details)
+
     def result(
         self, name: str, guarantee: str, *, operations: int, unknown: str | None = None, **details: Any
     ) -> Result:

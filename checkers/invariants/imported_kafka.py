@@ -1,7 +1,11 @@
-"""Applies the offset checks to history files: those of Jepsen's and Maelstrom's Kafka tests, and plain records.
+"""Applies the checks of log_offsets.py to history files of other tools. These have one of two layouts:
 
-Their polls do not record where they began. A consumer continues from its previous poll for as long as a key stays
-assigned to it, unless it seeks or a poll fails. Nothing deduplicates their sends, so each may store its payload.
+- In Jepsen's and Maelstrom's Kafka tests, a value is a list of steps, such as [[:send key [offset message]]].
+- In plain records, the key and the offset are fields of the operation.
+
+Their polls need not record where they began, so this module follows each consumer's position. A consumer continues from
+its previous poll for as long as a key stays assigned to it, unless it seeks or a poll fails. Nothing deduplicates
+sends, so each may store its payload.
 """
 
 from __future__ import annotations
@@ -34,19 +38,21 @@ class KafkaFromFile(LogOffsets):
     """True lets a subscriber's position move between any two polls, once it has shared its group."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
+        """The verdict is unknown if only the rebalancing of a consumer group could explain the anomalies."""
         result = super().check(recording, budget)
         if result.verdict is not Verdict.INVALID or "subscribe" not in recording.history.functions:
             return result
-        result = LogOffsets.check(replace(self, rebalances=True), recording, budget)
-        return result if result.verdict is Verdict.INVALID else withhold([result], REBALANCING)[0]
+        lenient = LogOffsets.check(replace(self, rebalances=True), recording, budget)
+        return lenient if lenient.verdict is Verdict.INVALID else withhold([lenient], REBALANCING)[0]
 
     def logs(self, history: History, findings: Findings) -> Iterator[Log]:
         reader = _Reader(findings, self.rebalances)
         consumers: dict[int, _Consumer] = defaultdict(_Consumer)
-        is_anonymous = "start" in history.mapping and "process" not in history.mapping
-        operations = history.operations
-        for op in map(operations.__getitem__, range(len(operations))):  # iterating would keep them all in memory
-            reader.add(op, _Consumer() if is_anonymous else consumers[history.clients.get(op.process, op.process)])
+        names_clients = "process" in history.mapping or "start" not in history.mapping  # rows need not
+        for index in range(len(history.operations)):  # iterating would keep all operations in memory
+            op = history.operations[index]
+            client = history.clients.get(op.process, op.process)
+            reader.add(op, consumers[client] if names_clients else _Consumer())
         return iter(reader.logs.values())
 
 
@@ -55,6 +61,7 @@ class _Consumer:
         self.positions: dict[str | None, int] = {}
         """The offset from which it polls next, for the keys where that is known."""
         self.shares_group = False
+        """True if another consumer has been subscribed at the same time as this one."""
 
 
 class _Reader:
@@ -71,7 +78,8 @@ class _Reader:
         elif op.f in ("assign", "subscribe", "crash"):
             self._move(op, consumer)
         elif op.f in ("commit-offset", "fetch-offset"):
-            if op.outcome is not _FAIL and not (is_integer(op.value) or (op.f, op.value) == ("fetch-offset", None)):
+            found_no_commit = op.f == "fetch-offset" and op.value is None
+            if op.outcome is not _FAIL and not is_integer(op.value) and not found_no_commit:
                 raise ModelMismatch(op.invoked, f"the value of a {op.f} must be an offset")
             self._log(op.key).add_commit_or_fetch(op)
 
@@ -96,38 +104,49 @@ class _Reader:
         consumer.shares_group = False
         if op.f == "subscribe":
             self._subscribers.add(consumer)
-            for each in self._subscribers:
-                each.shares_group |= len(self._subscribers) > 1
+            if len(self._subscribers) > 1:
+                for subscriber in self._subscribers:
+                    subscriber.shares_group = True
 
     def _add_messages(self, op: Operation, consumer: _Consumer) -> None:
-        if op.f == "poll" and (op.outcome is not _OK or (self._rebalances and consumer.shares_group)):
-            consumer.positions.clear()
-        # A poll may have received messages before its commit timed out.
-        steps = op.completion.value if op.completion and (op.f, op.outcome) == ("poll", EventType.INFO) else op.value
-        if not has_log_steps(steps):
-            self._add_plain(op, consumer)
-            return
-        for step in steps:
-            match step, op.outcome is _OK:
-                case ["send", key, [offset, message]], True if op.f == "send" and isinstance(offset, int | None):
-                    self._log(key).add_send(op, message, offset)
-                case ["send", key, message], False if op.f == "send":
-                    self._log(key).add_send(op, message, None)
-                case ["poll", dict(polled)], _ if op.f == "poll" and all(map(are_offset_records, polled.values())):
-                    for key, records in polled.items():
-                        self._add_poll(op, consumer, key, records)
-                case ["poll"] | ["poll", None], _ if op.f == "poll":
-                    continue
-                case _:
-                    raise ModelMismatch(op.invoked, f"{_STEPS}; transactions are not supported")
+        """Adds a send or a poll in either layout."""
+        steps = op.value
+        if op.f == "poll":
+            if op.outcome is not _OK or (self._rebalances and consumer.shares_group):
+                consumer.positions.clear()
+            if op.outcome is EventType.INFO and op.completion:  # it may have received messages before it timed out
+                steps = op.completion.value
+        if has_log_steps(steps):
+            for step in steps:
+                self._add_step(op, consumer, step)
+        elif op.f == "send":
+            self._add_plain_send(op)
+        else:
+            self._add_plain_poll(op, consumer)
 
-    def _add_plain(self, op: Operation, consumer: _Consumer) -> None:
-        """Adds an operation whose key and offset are fields of their own."""
-        offset = op.log_index if op.log_index is not None and op.log_index >= 0 else None
-        if op.f == "send":
-            is_offset = offset is None and is_integer(op.value) and op.value != op.invoke.value
-            self._log(op.key).add_send(op, op.invoke.value, op.value if is_offset else offset)
-            return
+    def _add_step(self, op: Operation, consumer: _Consumer, step: Any) -> None:
+        match op.f, step:
+            case "send", ["send", key, [int() | None as offset, message]] if op.outcome is _OK:
+                self._log(key).add_send(op, message, offset)
+            case "send", ["send", key, message] if op.outcome is not _OK:
+                self._log(key).add_send(op, message, None)
+            case "poll", ["poll", dict(polled)] if all(map(are_offset_records, polled.values())):
+                for key, records in polled.items():
+                    self._add_poll(op, consumer, key, records)
+            case "poll", ["poll"] | ["poll", None]:
+                pass
+            case _:
+                raise ModelMismatch(op.invoked, f"{_STEPS}; transactions are not supported")
+
+    def _add_plain_send(self, op: Operation) -> None:
+        offset = _offset_field(op)
+        if offset is None and is_integer(op.value) and op.value != op.invoke.value:  # the result is the offset
+            offset = op.value
+        self._log(op.key).add_send(op, op.invoke.value, offset)
+
+    def _add_plain_poll(self, op: Operation, consumer: _Consumer) -> None:
+        """Adds a poll that returns a list of [offset, message] records, or one message with an offset field."""
+        offset = _offset_field(op)
         result = op.completion.value if op.completion and op.outcome is _OK else None
         start = op.invoke.value if is_integer(op.invoke.value) else op.invoke.log_index
         if result and are_offset_records(result):
@@ -148,3 +167,8 @@ class _Reader:
         self._log(key).add_poll(op, consumer.positions.get(key), records)
         if records:
             consumer.positions[key] = records[-1][0] + 1
+
+
+def _offset_field(op: Operation) -> int | None:
+    """Returns the offset that a response has in a field of its own. A negative one stands for none."""
+    return op.log_index if op.log_index is not None and op.log_index >= 0 else None

@@ -12,13 +12,15 @@ stop anywhere. Offsets may have gaps, so an offset is known to exist only once a
 - lost-message: polls pass over an acknowledged message, and nobody reads it.
 - lost-commit, never-committed: the committed offset is older than an acknowledged one, or was never committed.
 
-An acknowledged message beyond all polls may be lost or merely late, so it makes the verdict unknown.
+An acknowledged message beyond all polls is *unseen*. It may be lost or merely late, so it makes the verdict unknown.
+
+`LogOffsets` sorts the operations into one `Log` per key, which checks them.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from sys import intern
@@ -63,6 +65,7 @@ class LogOffsets:
         return findings.result(self.name, GUARANTEE, operations=checked, unknown=unknown, **details)
 
     def logs(self, history: History, findings: Findings) -> Iterator[Log]:
+        """Yields each key's log with its operations added. imported_kafka.py overrides this for other tools' files."""
         for key, operations in by_key(history.operations).items():
             log = Log(key, findings)
             for op in operations:
@@ -84,7 +87,7 @@ def _unknown_reason(tally: Counter[str]) -> str | None:
 
 
 class _Call(msgspec.Struct, frozen=True, gc=False):
-    """As much of an operation as the checks need. The rest is most of a long history's memory."""
+    """The fields of an `Operation` that the checks need. Keeping whole ones would take several times the memory."""
 
     process: int
     f: str
@@ -98,11 +101,22 @@ class _Call(msgspec.Struct, frozen=True, gc=False):
     def of(cls, op: Operation, value: Any = None) -> _Call:
         return cls(op.process, intern(op.f), op.outcome, op.invoked, op.returned, op.done_ns, value)
 
+    def __str__(self) -> str:
+        return f"process {self.process}'s {self.f} {at(self.done_ns)}"
+
 
 class _Acknowledged(msgspec.Struct, frozen=True, gc=False):
     send: _Call
     message: Hashable
     offset: int | None
+
+
+class _Record(msgspec.Struct, frozen=True, gc=False):
+    """A message at an offset, with the send or the poll that shows it there."""
+
+    offset: int
+    message: Hashable
+    source: _Call
 
 
 class _Poll(msgspec.Struct, frozen=True, gc=False):
@@ -120,33 +134,34 @@ class Log:
         self._deduplicates = deduplicates
         self._findings = findings
         self._sends: dict[Hashable, list[_Call]] = defaultdict(list)
+        """All sends of each message, whatever their outcome."""
         self._failed_sends = Counter[Hashable]()
         self._acknowledged: list[_Acknowledged] = []
         self._polls: list[_Poll] = []
         self._polled: dict[tuple[int, Hashable], _Call] = {}
         """The first poll to return each pair of an offset and a message."""
         self.seen: set[Hashable] = set()
+        """The messages that a poll or a read of the whole log returned."""
         self._commits: list[_Call] = []
         self._fetches: list[_Call] = []
 
-    def add_send(self, send: Operation, message: Any, offset: int | None) -> None:
-        name, op = canonical(message), _Call.of(send)
-        self._sends[name].append(op)
-        if op.outcome is _OK:
-            self._acknowledged.append(_Acknowledged(op, name, offset))
-        elif op.outcome is _FAIL:
-            self._failed_sends[name] += 1
+    def add_send(self, op: Operation, payload: Any, offset: int | None) -> None:
+        send, message = _Call.of(op), canonical(payload)
+        self._sends[message].append(send)
+        if send.outcome is _OK:
+            self._acknowledged.append(_Acknowledged(send, message, offset))
+        elif send.outcome is _FAIL:
+            self._failed_sends[message] += 1
 
-    def add_poll(self, poll: Operation, start: int | None, records: Sequence[Sequence[Any]]) -> None:
+    def add_poll(self, op: Operation, start: int | None, records: Sequence[Sequence[Any]]) -> None:
         """Adds a successful poll. `start` is None if it resumed wherever earlier consumers had stopped."""
-        op = _Call.of(poll)
-        offsets = [offset for offset, _ in records]
-        consecutive = range(offsets[0], offsets[0] + len(offsets)) if offsets else ()  # a range saves memory
-        self._polls.append(_Poll(op, start, consecutive if offsets == [*consecutive] else offsets))
-        for offset, message in records:
-            record = offset, canonical(message)
-            if self._polled.setdefault(record, op).returned > op.returned:
-                self._polled[record] = op
+        poll = _Call.of(op)
+        self._polls.append(_Poll(poll, start, _compact([offset for offset, _ in records])))
+        for offset, payload in records:
+            record = offset, canonical(payload)
+            first = self._polled.setdefault(record, poll)
+            if poll.returned < first.returned:
+                self._polled[record] = poll
 
     def add_commit_or_fetch(self, op: Operation) -> None:
         if op.f == "commit-offset" and op.outcome is not _FAIL:
@@ -162,42 +177,47 @@ class Log:
         self._check_send_order()
         self._check_polls(records)
         self._check_fetches()
-        last_fetch = self._fetches[-1].invoked if self._fetches else -1
         unseen = {
-            (each.offset, each.message) for each in self._acknowledged if not self._is_seen(each.offset, each.message)
+            (sent.offset, sent.message) for sent in self._acknowledged if not self._is_seen(sent.offset, sent.message)
         }
+        last_fetch = self._fetches[-1].invoked if self._fetches else -1
+        has_unfetched_commit = any(op.outcome is _OK and op.returned > last_fetch for op in self._commits)
         return {
             "sends": len(self._acknowledged),
             "polls": len(self._polls),
             "offsets": len(records),
             "unseen": len(unseen),
-            "unfetched": int(any(op.outcome is _OK and op.returned > last_fetch for op in self._commits)),
+            "unfetched": 1 if has_unfetched_commit else 0,
         }
 
     def _is_seen(self, offset: int | None, message: Hashable) -> bool:
+        """Returns True if a consumer saw a message. Separate messages with equal payloads differ by their offsets."""
         if offset is None or self._deduplicates or len(self._sends[message]) < 2:
             return message in self.seen
         return (offset, message) in self._polled
 
-    def _check_records(self, allow_duplicates: bool) -> dict[int, tuple[Hashable, _Call]]:
-        """Returns the message at each known offset, with the operation that shows it."""
+    def _check_records(self, allow_duplicates: bool) -> dict[int, _Record]:
+        """Checks that offsets and messages match one to one. Returns the record at each known offset."""
         sent = {(each.offset, each.message): each.send for each in self._acknowledged if each.offset is not None}
-        records: dict[int, tuple[Hashable, _Call]] = {}
-        offsets: dict[Hashable, tuple[int, _Call]] = {}
-        copies = Counter[Hashable]()
+        by_offset: dict[int, _Record] = {}
+        by_message: dict[Hashable, _Record] = {}
+        extra_offsets = Counter[Hashable]()
         for (offset, message), op in (self._polled | sent).items():
-            rival, other = records.setdefault(offset, (message, op))
-            if rival != message:
-                text = f"offset {offset} holds {_show(rival)} in {_name(other)}, but {_show(message)} in {_name(op)}"
-                self._report("conflicting-offset", text, other, op)
-            first, other = offsets.setdefault(message, (offset, op))
-            if first == offset or allow_duplicates:
+            record = _Record(offset, message, op)
+            rival = by_offset.setdefault(offset, record)
+            if rival.message != message:
+                text = f"offset {offset} holds {_show(rival.message)} in {rival.source}, but {_show(message)} in {op}"
+                self._report("conflicting-offset", text, rival.source, op)
+            original = by_message.setdefault(message, record)
+            if original.offset == offset or allow_duplicates:
                 continue
-            copies[message] += 1
-            if copies[message] >= self._max_offsets(message):
-                text = f"message {_show(message)} has offset {first} in {_name(other)}, and {offset} in {_name(op)}"
-                self._report("duplicate-message", text, other, op)
-        return records
+            extra_offsets[message] += 1
+            if extra_offsets[message] >= self._max_offsets(message):
+                text = (
+                    f"message {_show(message)} has offset {original.offset} in {original.source}, and {offset} in {op}"
+                )
+                self._report("duplicate-message", text, original.source, op)
+        return by_offset
 
     def _max_offsets(self, message: Hashable) -> int:
         if self._deduplicates:
@@ -207,63 +227,62 @@ class Log:
     def _check_origins(self) -> None:
         """Checks that each polled message has a send that began before the poll returned, and did not fail."""
         for (_, message), poll in self._polled.items():
-            failed = []
-            for send in self._sends.get(message, ()):
-                if send.invoked < poll.returned:
-                    if send.outcome is not _FAIL:
-                        break
-                    failed.append(send)
+            sends = self._sends.get(message, ())
+            if any(send.invoked < poll.returned and send.outcome is not _FAIL for send in sends):
+                continue
+            if failed := [send for send in sends if send.invoked < poll.returned]:
+                self._report("failed-send-read", f"{poll} returned {_show(message)}, whose send failed", *failed, poll)
             else:
-                returned = f"{_name(poll)} returned {_show(message)}"
-                if failed:
-                    self._report("failed-send-read", f"{returned}, whose send failed", *failed, poll)
-                else:
-                    self._report("never-sent", f"{returned}, which nobody had sent", poll)
+                self._report("never-sent", f"{poll} returned {_show(message)}, which nobody had sent", poll)
 
     def _check_send_order(self) -> None:
-        latest: dict[int, tuple[int, _Call]] = {}
-        for each in self._acknowledged:
-            op, message, offset = each.send, each.message, each.offset
-            is_resent = self._deduplicates and len(self._sends[message]) > 1  # it returns the original offset
-            if offset is None or is_resent:
+        """Checks that the offsets of each process's sends do not decrease."""
+        latest: dict[int, _Record] = {}
+        for sent in self._acknowledged:
+            is_retry = self._deduplicates and len(self._sends[sent.message]) > 1  # it returns the original offset
+            if sent.offset is None or is_retry:
                 continue
-            previous, earlier = latest.get(op.process, (offset, op))
-            if offset < previous:
-                text = f"{_name(op)} returned offset {offset}, after an earlier one had returned {previous}"
-                self._report("send-went-back", text, earlier, op)
-            latest[op.process] = offset, op
+            earlier = latest.get(sent.send.process)
+            if earlier is not None and sent.offset < earlier.offset:
+                text = f"{sent.send} returned offset {sent.offset}, after an earlier one had returned {earlier.offset}"
+                self._report("send-went-back", text, earlier.source, sent.send)
+            latest[sent.send.process] = _Record(sent.offset, sent.message, sent.send)
 
-    def _check_polls(self, records: dict[int, tuple[Hashable, _Call]]) -> None:
+    def _check_polls(self, records: dict[int, _Record]) -> None:
         """Reports the known offsets that a poll passed over."""
-        known = sorted(records)
-        unseen = {offset for offset, (message, _) in records.items() if not self._is_seen(offset, message)}
-        ahead = sorted(unseen, reverse=True)  # no consumer has resumed beyond these
-        skipped: dict[int, _Call] = {}
-        for poll in self._polls:
-            op, start, offsets = poll.call, poll.start, poll.offsets
-            if not offsets:
-                continue
-            if start is None:
-                start = offsets[0]
-                while ahead and ahead[-1] < start:
-                    skipped[ahead.pop()] = op
-            first = bisect_left(known, start)
-            is_complete = [*offsets] == known[first : first + len(offsets)]
-            if not is_complete and self._check_increasing(op, start, offsets):
-                expected = known[first : bisect_left(known, offsets[-1])]
-                skipped.update(dict.fromkeys(sorted({*expected} - {*offsets}), op))
-        for offset, op in skipped.items():
-            message, witness = records[offset]
-            text = f"{_name(op)} passed over offset {offset}, which holds {_show(message)} in {_name(witness)}"
+        unseen = {offset for offset, record in records.items() if not self._is_seen(offset, record.message)}
+        for offset, poll in self._find_skipped(sorted(records), unseen).items():
+            record = records[offset]
+            text = f"{poll} passed over offset {offset}, which holds {_show(record.message)} in {record.source}"
             if offset in unseen:
-                self._report("lost-message", f"{text}, and no consumer ever saw it", witness, op)
+                self._report("lost-message", f"{text}, and no consumer ever saw it", record.source, poll)
             else:
-                self._report("poll-skipped", text, witness, op)
+                self._report("poll-skipped", text, record.source, poll)
 
-    def _check_increasing(self, op: _Call, position: int, offsets: Iterable[int]) -> bool:
+    def _find_skipped(self, known: list[int], unseen: set[int]) -> dict[int, _Call]:
+        """Returns the `known` offsets that a poll passed over, with that poll. Reports polls that go backwards."""
+        skipped: dict[int, _Call] = {}
+        unseen_ahead = deque(sorted(unseen))
+        for poll in self._polls:
+            if not poll.offsets:
+                continue
+            start = poll.offsets[0] if poll.start is None else poll.start
+            # Without a start, the poll resumed after other polls. So it skipped whatever nobody saw before its offsets.
+            while poll.start is None and unseen_ahead and unseen_ahead[0] < start:
+                skipped[unseen_ahead.popleft()] = poll.call
+            first = bisect_left(known, start)
+            is_complete = list(poll.offsets) == known[first : first + len(poll.offsets)]
+            if not is_complete and self._check_increasing(poll.call, start, poll.offsets):
+                expected = known[first : bisect_left(known, poll.offsets[-1])]
+                for offset in sorted(set(expected) - set(poll.offsets)):
+                    skipped[offset] = poll.call
+        return skipped
+
+    def _check_increasing(self, poll: _Call, position: int, offsets: Iterable[int]) -> bool:
+        """Returns True if a poll's offsets increase from `position` on, and otherwise reports it."""
         for offset in offsets:
             if offset < position:
-                self._report("poll-went-back", f"{_name(op)} returned offset {offset}, not {position} or later", op)
+                self._report("poll-went-back", f"{poll} returned offset {offset}, not {position} or later", poll)
                 return False
             position = offset + 1
         return True
@@ -273,27 +292,43 @@ class Log:
 
         A broker may keep the highest commit or the latest, so a commit is certainly replaced only by one that is both
         higher and later."""
-        began: dict[int, list[int]] = defaultdict(list)  # for each offset, when its commits began
-        all_ended: dict[int, list[int]] = defaultdict(list)  # and by when each one and those before it had ended
-        for commit in self._commits:
-            began[commit.value].append(commit.invoked)
-            ends = all_ended[commit.value]
-            ends.append(max(commit.returned, ends[-1]) if ends else commit.returned)
-        running, ended = sorted(self._commits, key=lambda op: -op.returned), _HighestCommits()
+        sources = _CommitsByOffset(self._commits)
+        running = deque(sorted(self._commits, key=lambda commit: commit.returned))
+        completed = _HighestCommits()
         for fetch in self._fetches:
-            while running and running[-1].returned < fetch.invoked:
-                ended.add(running.pop())
-            begun = bisect_left(began[fetch.value], fetch.returned)  # how many commits may have stored its result
-            returned = f"{_name(fetch)} returned {value(fetch.value)}"
-            if fetch.value is not None and not begun:
-                self._report("never-committed", f"{returned}, which nobody had committed", fetch)
+            while running and running[0].returned < fetch.invoked:
+                completed.add(running.popleft())
+            stored_by = sources.last_return(fetch.value, begun_before=fetch.returned)
+            if fetch.value is not None and stored_by is None:
+                text = f"{fetch} returned {value(fetch.value)}, which nobody had committed"
+                self._report("never-committed", text, fetch)
                 continue
-            newer = ended.highest_after(all_ended[fetch.value][begun - 1] if begun else -1)
+            newer = completed.highest_after(-1 if stored_by is None else stored_by)
             if newer is not None and (fetch.value is None or newer.value > fetch.value):
-                self._report("lost-commit", f"{returned}, after {_name(newer)} had stored {newer.value}", newer, fetch)
+                text = f"{fetch} returned {value(fetch.value)}, after {newer} had stored {newer.value}"
+                self._report("lost-commit", text, newer, fetch)
 
     def _report(self, kind: str, text: str, *operations: _Call) -> None:
-        self._findings.add(kind, lambda: (text, cast("Sequence[Operation]", operations)), key=self._key)
+        # Findings reads only `invoked`, which both types have.
+        self._findings.report(kind, text, *cast("Sequence[Operation]", operations), key=self._key)
+
+
+class _CommitsByOffset:
+    """Finds out by when the commits of an offset had ended."""
+
+    def __init__(self, commits: Iterable[_Call]) -> None:
+        self._invoked: dict[int, list[int]] = defaultdict(list)
+        self._last_returned: dict[int, list[int]] = defaultdict(list)
+        """For each commit of an offset, the latest return among it and those that began before it."""
+        for commit in commits:
+            self._invoked[commit.value].append(commit.invoked)
+            returns = self._last_returned[commit.value]
+            returns.append(max(commit.returned, returns[-1]) if returns else commit.returned)
+
+    def last_return(self, offset: int, *, begun_before: int) -> int | None:
+        """Returns the latest return of the offset's commits that began before an event, or None if there are none."""
+        count = bisect_left(self._invoked[offset], begun_before)
+        return self._last_returned[offset][count - 1] if count else None
 
 
 class _HighestCommits:
@@ -305,11 +340,12 @@ class _HighestCommits:
 
     def add(self, commit: _Call) -> None:
         later = self.highest_after(commit.invoked)
-        if later is None or later.value < commit.value:
-            first = end = self._position(commit.invoked)
-            while first and self._commits[first - 1].value <= commit.value:
-                first -= 1
-            self._commits[first:end] = [commit]
+        if later is not None and later.value >= commit.value:
+            return
+        first = end = self._position(commit.invoked)
+        while first and self._commits[first - 1].value <= commit.value:  # it supersedes the earlier, lower ones
+            first -= 1
+        self._commits[first:end] = [commit]
 
     def highest_after(self, index: int) -> _Call | None:
         position = self._position(index)
@@ -319,8 +355,10 @@ class _HighestCommits:
         return bisect_right(self._commits, index, key=lambda op: op.invoked)
 
 
-def _name(op: _Call) -> str:
-    return f"process {op.process}'s {op.f} {at(op.done_ns)}"
+def _compact(offsets: list[int]) -> Sequence[int]:
+    """Returns consecutive offsets as a range, which saves memory."""
+    consecutive = range(offsets[0], offsets[0] + len(offsets)) if offsets else ()
+    return consecutive if offsets == list(consecutive) else offsets
 
 
 def _show(message: Hashable) -> str:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from itertools import zip_longest
+from operator import attrgetter
 from statistics import median
 from typing import Any, Final
 
@@ -53,34 +54,27 @@ class Recovery:
         self.faults = faults or injected_faults(nemesis)
         self.pauses = load_pauses(nemesis)
         self._unmeasured = [*self.pauses, *idle_periods(operations)]
-        served = sorted(
-            (op.completion.index, op.done_ns, is_write(op))
-            for op in operations
-            if op.completion is not None and is_served(op)
-        )
-        self._indexes = np.array([index for index, _, _ in served], dtype=np.int64)
-        self._times = np.array([time_ns for _, time_ns, _ in served], dtype=np.int64)
-        self._writes = np.flatnonzero(np.array([write for _, _, write in served], dtype=bool))
-        calls = [(op.invoke.time, is_write(op)) for op in operations]
-        self.last_calls_ns = (
-            max((time_ns for time_ns, _ in calls), default=0),
-            max((time_ns for time_ns, write in calls if write), default=0),
-        )
-        """When the last operation was called, and the last write."""
+        self.last_request_ns = max((op.invoke.time for op in operations), default=0)
+        self.last_write_ns = max((op.invoke.time for op in operations if is_write(op)), default=0)
+
+        served = sorted(filter(is_served, operations), key=attrgetter("returned"))
+        self._indexes = np.array([op.returned for op in served], dtype=np.int64)
+        self._times = np.array([op.done_ns for op in served], dtype=np.int64)
+        """The event index and the time of each served operation's response, in order."""
+        self._writes = np.flatnonzero([is_write(op) for op in served])
+        """The positions of the writes among those responses."""
+
         self.normal = self._baseline_rate(operations, nemesis)
         """The median operations served per fault-free second, or None if there is no such second."""
-        per_second = np.searchsorted(self._times, self._times + NS) - np.arange(len(self._times))
-        self._normal_from = (
-            np.flatnonzero(per_second >= self._normal_threshold()) if self.normal else np.array([], dtype=np.int64)
-        )
-
-    def _normal_threshold(self) -> float:
-        return NORMAL_SHARE * (self.normal or 0)
+        self._normal_threshold = NORMAL_SHARE * (self.normal or 0)
+        served_in_next_second = np.searchsorted(self._times, self._times + NS) - np.arange(len(served))
+        self._normal_from = np.flatnonzero(served_in_next_second >= self._normal_threshold)
+        """The positions of the responses with which a second of normal throughput begins."""
 
     def _baseline_rate(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> float | None:
         """Returns the median throughput of the fault-free seconds before the final heal."""
         healed = [event.time for event in nemesis if event.f == HEAL and event.type is EventType.INVOKE]
-        seconds = min([self.last_calls_ns[0], *healed]) // NS
+        seconds = min([self.last_request_ns, *healed]) // NS
         requests = _per_second(np.array([op.invoke.time for op in operations], dtype=np.int64), seconds)
         calm = requests > 0
         for fault in self.faults:
@@ -95,42 +89,35 @@ class Recovery:
         row["meanwhile"] = []
         if fault.healed is None:
             return row
-        row["lifted_s"] = round(fault.healed.time / NS, 3)
-        times_ns = dict(zip(TIMES, self._times_after(fault.healed), strict=True))
-        row |= {name: None if time_ns is None else round(time_ns / 1e6, 1) for name, time_ns in times_ns.items()}
-        responses = [time_ns for name, time_ns in times_ns.items() if name != "normal_ms" and time_ns is not None]
-        until_ns = fault.healed.time + max(responses, default=0)
-        row["meanwhile"] = [
-            other.id
-            for other in self.faults
-            if other is not fault and other.from_ns <= until_ns and other.until_ns > fault.healed.time
-        ]
-        for name, time_ns in times_ns.items():
-            if time_ns and self._was_paused(fault.healed.time, fault.healed.time + time_ns):
-                row[name] = None
-        if self._was_paused(fault.healed.time, until_ns):
+        healed_ns = fault.healed.time
+        row["lifted_s"] = round(healed_ns / NS, 3)
+        response_ns, write_ns, normal_ns = self._times_after(fault.healed)
+        for name, delay_ns in zip(TIMES, (response_ns, write_ns, normal_ns), strict=True):
+            was_paused = delay_ns and any_overlaps(self._unmeasured, healed_ns, healed_ns + delay_ns)
+            if delay_ns is not None and not was_paused:
+                row[name] = round(delay_ns / 1e6, 1)
+
+        recovered_ns = healed_ns + max(response_ns or 0, write_ns or 0)
+        for other in self.faults:
+            if other is not fault and other.from_ns <= recovered_ns and other.until_ns > healed_ns:
+                row["meanwhile"].append(other.id)
+        if any_overlaps(self._unmeasured, healed_ns, recovered_ns):
             row["meanwhile"].append(PAUSED_LOAD)
         return row
 
-    def _was_paused(self, begin_ns: int, end_ns: int) -> bool:
-        return any_overlaps(self._unmeasured, begin_ns, end_ns)
-
-    def _times_after(self, end: Event) -> tuple[int | None, int | None, int | None]:
+    def _times_after(self, healed: Event) -> tuple[int | None, int | None, int | None]:
         """Returns the nanoseconds until the first response, the first write, and normal throughput."""
-        first = int(np.searchsorted(self._indexes, end.index))
-        write = int(np.searchsorted(self._writes, first))
-        response_ns = int(self._times[first]) - end.time if first < len(self._times) else None
-        write_ns = int(self._times[self._writes[write]]) - end.time if write < len(self._writes) else None
-        return response_ns, write_ns, self._normal_after(end.time, first)
+        first = int(np.searchsorted(self._indexes, healed.index))
 
-    def _normal_after(self, end_ns: int, first: int) -> int | None:
-        if not self.normal:
-            return None
-        at_once = int(np.searchsorted(self._times, end_ns + NS)) - first
-        if at_once >= self._normal_threshold():
-            return 0
-        position = int(np.searchsorted(self._normal_from, first))
-        return int(self._times[self._normal_from[position]]) - end_ns if position < len(self._normal_from) else None
+        def until_next(positions: Times) -> int | None:
+            """Returns the time until the first response after the healing that is at one of these positions."""
+            found = int(np.searchsorted(positions, first))
+            return int(self._times[positions[found]]) - healed.time if found < len(positions) else None
+
+        response_ns = int(self._times[first]) - healed.time if first < len(self._times) else None
+        served_in_first_second = int(np.searchsorted(self._times, healed.time + NS)) - first
+        normal_ns = 0 if served_in_first_second >= self._normal_threshold else until_next(self._normal_from)
+        return response_ns, until_next(self._writes), normal_ns if self.normal else None
 
 
 def _per_second(times: Times, seconds: int) -> Times:

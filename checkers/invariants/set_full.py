@@ -28,7 +28,7 @@ from raftstorm.checkers.coverage.stats import quantiles
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, times
+from raftstorm.checkers.invariants.findings import Description, Findings, times
 from raftstorm.checkers.invariants.set_observations import NEVER, NO_TIME, Numbers, SetObservations
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
@@ -55,6 +55,7 @@ class SetFull:
         for key, operations in by_key(recording.history.operations).items():
             observations = SetObservations(operations, budget)
             checked += observations.reads
+            # After the last fault, most nodes may have an element that the node which was read last still lacks.
             held = _held_by_most_nodes(operations, since=nemesis[-1].index) if is_healed else ()
             outcomes = Outcomes(observations, held)
             tally.count(key, observations, outcomes)
@@ -72,7 +73,7 @@ class SetFull:
 def _unknown_reason(reads: int, tally: _Tally) -> str | None:
     if not reads:
         return "no set was read"
-    if not tally.counts["stable"] + tally.counts["stale"] and tally.counts["elements"]:
+    if tally.counts["elements"] and not tally.counts["stable"] and not tally.counts["stale"]:
         return "no element was seen by any read"
     return None
 
@@ -80,9 +81,13 @@ def _unknown_reason(reads: int, tally: _Tally) -> str | None:
 def _held_by_most_nodes(operations: Iterable[Operation], since: int) -> set[Hashable]:
     """Returns the elements in most of the nodes' last reads, counting only the reads that began after an event."""
     reads = (op for op in operations if op.invoked > since and op.f == "read" and op.outcome is EventType.OK)
-    last = {op.node: op.value for op in reads if isinstance(op.value, list)}
-    holders = Counter(element for elements in last.values() for element in {*map(canonical, elements)})
-    return {element for element, count in holders.items() if 2 * count > len(last) > 1}
+    last_reads = {op.node: op.value for op in reads if isinstance(op.value, list)}
+    if len(last_reads) < 2:
+        return set()
+    holders = Counter[Hashable]()
+    for elements in last_reads.values():
+        holders.update(set(map(canonical, elements)))
+    return {element for element, count in holders.items() if count > len(last_reads) / 2}
 
 
 class Outcomes:
@@ -99,6 +104,7 @@ class Outcomes:
         self.never_read = ~(self.lost | self.stale | self.stable)
         resurrected = observations.last_resurrected
         self.back = resurrected != NEVER
+        """The elements that a read returned after their removal."""
         self.permanently_resurrected = self.back & (observations.last_absent < resurrected)
 
 
@@ -109,8 +115,11 @@ class _Tally:
         names = ("elements", "stable", "stale", "lost", "never_read", "unexpected", "duplicated", "back")
         self.counts = dict.fromkeys(names, 0)
         self._missing_ns: list[int] = []
+        """For each element that was not lost, for how long reads missed it."""
         self._seen_ns: list[int] = []
+        """For each lost element, for how long reads saw it."""
         self._worst: list[dict[str, Any]] = []
+        """The stale elements that reads missed for longest."""
 
     def count(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
         self.counts["elements"] += len(observations.numbers)
@@ -118,9 +127,9 @@ class _Tally:
             self.counts[name] += int(getattr(outcomes, name).sum())
         self.counts["unexpected"] += len(observations.unexpected)
         self.counts["duplicated"] += len(observations.repeated)
-        self._time(key, observations, outcomes)
+        self._add_latencies(key, observations, outcomes)
 
-    def _time(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
+    def _add_latencies(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
         missing_ns = np.where(outcomes.stale, np.maximum(observations.last_missing_ns - observations.known_ns, 0), 0)
         self._missing_ns += missing_ns[outcomes.stale | outcomes.stable].tolist()
         seen_ns = np.where(
@@ -172,56 +181,52 @@ class _Reporter:
         for number in np.flatnonzero(self._outcomes.back if linearizable else self._outcomes.permanently_resurrected):
             self._report_resurrected(int(number))
         for element, read in self._observations.unexpected.values():
-            self._report_unexpected(element, read)
-        first_reads: dict[Any, Operation] = {}  # every later read shows the same duplicate
-        for read in self._observations.repeated:
-            first_reads.setdefault(Counter(map(canonical, read.value)).most_common(1)[0][0], read)
-        for read in first_reads.values():
-            self._report_duplicate(read)
+            text = f"process {read.process} saw {value(element)} {at(read.done_ns)}, which had not been added"
+            self._findings.report("unexpected", text, read, key=self._key, element=element)
+        self._report_duplicates()
 
     def _report_missing(self, kind: str, number: int) -> None:
+        element = self._names[number]
+
         def describe() -> Description:
             read = self._read(int(self._observations.last_missing[number]))
             known = self._evidence(number, read)
-            text = f"{_describe_evidence(known, element)}, "
-            text += f"and process {read.process}'s read, which began {at(read.invoke.time)}, "
-            if kind == "lost":
-                return f"{text}did not see it, nor did any later read", (known, read)
-            late_ms = (read.invoke.time - completed_ns(known)) / 1e6
-            return f"{text}{late_ms:.1f} ms later, did not see it", (known, read)
+            late_ms = (read.invoke.time - known.done_ns) / 1e6
+            missed = (
+                "did not see it, nor did any later read"
+                if kind == "lost"
+                else f"{late_ms:.1f} ms later, did not see it"
+            )
+            reader = f"process {read.process}'s read, which began {at(read.invoke.time)}"
+            return f"{_describe_evidence(known, element)}, and {reader}, {missed}", (known, read)
 
-        element = self._names[number]
         self._findings.add(kind, describe, key=self._key, element=_plain(element))
 
     def _report_resurrected(self, number: int) -> None:
+        element = _plain(self._names[number])
+
         def describe() -> Description:
             read = self._read(int(self._observations.last_resurrected[number]))
             gone = self._disappearance(number, read)
             how = "removed" if gone.f == "remove" else "read the set without"
             text = (
-                f"process {gone.process} {how} {value(_plain(element))} {at(completed_ns(gone))}, no add can have "
-                f"restored it, yet process {read.process}'s read, which began {at(read.invoke.time)}, saw it"
+                f"process {gone.process} {how} {value(element)} {at(gone.done_ns)}, no add can have restored it, yet "
+                f"process {read.process}'s read, which began {at(read.invoke.time)}, saw it"
             )
             return text, (gone, read)
 
-        element = self._names[number]
-        self._findings.add("removed-but-seen", describe, key=self._key, element=_plain(element))
+        self._findings.add("removed-but-seen", describe, key=self._key, element=element)
 
-    def _report_unexpected(self, element: Any, read: Operation) -> None:
-        def describe() -> Description:
-            text = f"process {read.process} saw {value(element)} {at(completed_ns(read))}, which had not been added"
-            return text, (read,)
-
-        self._findings.add("unexpected", describe, key=self._key, element=element)
-
-    def _report_duplicate(self, read: Operation) -> None:
-        def describe() -> Description:
-            counts = Counter(map(canonical, read.value))
-            name, often = counts.most_common(1)[0]
-            text = f"process {read.process}'s read {at(completed_ns(read))} contains {value(_plain(name))}"
-            return f"{text} {times(often)}", (read,)
-
-        self._findings.add("duplicated", describe, key=self._key)
+    def _report_duplicates(self) -> None:
+        reported = set()  # every later read shows the same duplicate
+        for read in self._observations.repeated:
+            [(element, count)] = Counter(map(canonical, read.value)).most_common(1)
+            if element not in reported:
+                reported.add(element)
+                text = (
+                    f"process {read.process}'s read {at(read.done_ns)} contains {value(_plain(element))} {times(count)}"
+                )
+                self._findings.report("duplicated", text, read, key=self._key)
 
     # Supporting operations are looked up only for the findings that are described.
 
@@ -229,12 +234,15 @@ class _Reporter:
         return next(op for op in self._observations.operations if op.invoked == invoked)
 
     def _evidence(self, number: int, read: Operation) -> Operation:
-        """Returns the latest operation that proves the element existed before the read, preferring an add."""
-        known = [op for op in self._before(read) if _has(op, self._names[number])]
-        return max(known, key=lambda op: (self._observations.removes or op.f == "add", op.invoked))
+        """Returns the latest operation that proves the element existed before the read.
+
+        An add is clearer evidence than another read, unless the element may have been removed since."""
+        known = [op for op in self._before(read) if _shows_presence(op, self._names[number])]
+        adds = [] if self._observations.removes else [op for op in known if op.f == "add"]
+        return max(adds or known, key=lambda op: op.invoked)
 
     def _disappearance(self, number: int, read: Operation) -> Operation:
-        gone = [op for op in self._before(read) if _has_not(op, self._names[number])]
+        gone = [op for op in self._before(read) if _shows_presence(op, self._names[number]) is False]
         return max(gone, key=lambda op: op.invoked)
 
     def _before(self, read: Operation) -> list[Operation]:
@@ -243,31 +251,13 @@ class _Reporter:
 
 def _describe_evidence(known: Operation, element: Any) -> str:
     if known.f == "add":
-        add = f"process {known.process}'s add of {value(known.value)}"
-        return f"{add} was acknowledged {at(completed_ns(known))}"
-    return f"process {known.process} saw {value(_plain(element))} {at(completed_ns(known))}"
+        return f"process {known.process}'s add of {value(known.value)} was acknowledged {at(known.done_ns)}"
+    return f"process {known.process} saw {value(_plain(element))} {at(known.done_ns)}"
 
 
-def _has(op: Operation, element: Any) -> bool:
-    """Returns True if the operation's response shows that the element was in the set."""
+def _shows_presence(op: Operation, element: Hashable) -> bool | None:
+    """Returns whether a successful operation shows the element in the set, or None if it is about another one."""
     if op.f == "read":
-        return any(canonical(one) == element for one in op.value)
-    return (
-        op.f != "remove"
-        and canonical(op.value[0] if op.f == "contains" else op.value) == element
-        and _shows_presence(op)
-    )
-
-
-def _has_not(op: Operation, element: Any) -> bool:
-    if op.f == "read":
-        return not any(canonical(one) == element for one in op.value)
-    return (
-        op.f != "add"
-        and canonical(op.value[0] if op.f == "contains" else op.value) == element
-        and not _shows_presence(op)
-    )
-
-
-def _shows_presence(op: Operation) -> bool:
-    return bool(op.value[1]) if op.f == "contains" else op.f == "add"
+        return element in map(canonical, op.value)
+    subject, is_present = op.value if op.f == "contains" else (op.value, op.f == "add")
+    return bool(is_present) if canonical(subject) == element else None

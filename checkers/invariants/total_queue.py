@@ -2,29 +2,19 @@
 
 - **Unexpected**: a dequeued element had not been enqueued.
 - **Duplicated**: an element was dequeued more often than it can have been enqueued.
-- **Lost**: an acknowledged element was never dequeued, although an operation that began afterwards found
-  the queue empty: a dequeue that returned nothing, or a drain. Without such an operation the element may still be in
-  the queue, and the verdict is unknown.
+- **Lost**: an acknowledged element was never dequeued, although a later operation found the queue empty: a dequeue that
+  returned nothing, or a drain. Without such an operation it may still be in the queue, and the verdict is unknown.
 
-An indeterminate enqueue may have put its element in, or may do so later, or never: it is no loss if the element does
-not appear. An indeterminate dequeue may have removed one element unobserved, and an indeterminate drain
-any number. So missing elements are excused as far as each can be assigned its own indeterminate dequeue that was
-invoked before the queue was found empty. Each missing element has a deadline, the end of the first operation that found
-the queue empty and began after its enqueue was acknowledged; every indeterminate dequeue invoked before that deadline
-is suitable. These sets are nested, so assigning them by deadline, earliest first, excuses as many as possible (Hall's
-theorem). If an element gets none, one of those with deadlines up to its own is certainly lost.
+**Indeterminate operations.** Such an enqueue need never take effect. Such a dequeue may have removed one element
+unobserved, and such a drain any number. A missing element is therefore *excused* if it can be assigned its own
+indeterminate dequeue that was invoked before the queue was found empty. That is no evidence of delivery, so excused
+elements are always reported. The verdict is unknown if there are more than a few, or if only a drain can excuse one.
 
-An excuse is no evidence that the element was delivered. So excused elements are always reported, and the verdict is
-unknown if there are more than a few, or if any needs a drain as its excuse.
-
-Some queues redeliver an element that its consumer has not acknowledged, and hide it until then. With `at_least_once`,
-duplicates are therefore counted but allowed, and only a drain shows that the queue is empty. One node may lack a
-working replica, so a drain that returns nothing counts only if the other nodes found the queue empty too. An
-indeterminate dequeue that names its element, whose acknowledgement got no response, accounts for that element alone. An
-abandoned delivery accounts for none.
-
-If an element was put in several times, as many dequeues as possible are assigned to the enqueues with the strictest
-conditions, which may excuse a loss but never invents one.
+**Redelivery.** Some queues hide an element until its consumer acknowledges it, and otherwise deliver it again. With
+`at_least_once`, duplicates are therefore counted but allowed, and only a drain shows that the queue is empty. One node
+may lack a working replica, so a drain that returns nothing counts only if the other nodes found the queue empty too. A
+dequeue whose acknowledgement got no response excuses only the element that it received. An abandoned delivery, which
+was not acknowledged on purpose, excuses none.
 """
 
 from __future__ import annotations
@@ -32,7 +22,8 @@ from __future__ import annotations
 from bisect import bisect_left
 from collections import Counter, defaultdict
 from collections.abc import Hashable, Iterable, Sequence
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
+from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
@@ -41,7 +32,7 @@ from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import PENDING, History, Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, times
+from raftstorm.checkers.invariants.findings import Description, Findings, times
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import BATCH, REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
@@ -52,7 +43,22 @@ AT_LEAST_ONCE: Final = "Every enqueued element is dequeued at least once, and no
 MAX_EXCUSED_SHARE: Final = 0.05
 FEW_EXCUSED: Final = 2
 """This many excused elements are tolerated however short the history is."""
-_COUNTS: Final = ("enqueued", "dequeued", "recovered", "excused", "excused_by_drains", "unacknowledged", "unsettled")
+
+
+@dataclass
+class _Tally:
+    """Numbers of elements over all queues, as they are stored in the result's details."""
+
+    enqueued: int = 0
+    dequeued: int = 0
+    recovered: int = 0
+    """Dequeued, although their enqueue was indeterminate."""
+    excused: int = 0
+    excused_by_drains: int = 0
+    unacknowledged: int = 0
+    """Received only by a dequeue whose acknowledgement got no response."""
+    unsettled: int = 0
+    """Never dequeued, but possibly still in the queue."""
 
 
 class Missing(NamedTuple):
@@ -74,6 +80,7 @@ class Queue:
     """The operations that found the queue empty."""
     unknown_dequeues: list[Operation] = field(default_factory=list)
     unknown_drains: list[Operation] = field(default_factory=list)
+    """The indeterminate operations that may have removed one element, and those that may have removed any number."""
     unacknowledged: dict[Hashable, Operation] = field(default_factory=dict)
     """The elements that were received, and whose acknowledgement got no response."""
     abandoned: dict[Hashable, list[Operation]] = field(default_factory=lambda: defaultdict(list))
@@ -89,49 +96,58 @@ class TotalQueue:
     """True if a queue without a drain counts as drained when its last operation found it empty."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        findings = Findings()
-        tally = dict.fromkeys(_COUNTS, 0)
+        findings, tally = Findings(), _Tally()
+        checked = redelivered = 0
         undecided_key = None
-        checked = 0
         lost: list[tuple[Queue, Missing]] = []
         nodes = {_node(op) for op in recording.history.operations if op.outcome is EventType.OK}
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
             queue = read_queue(operations)
-            checked += sum(map(len, queue.enqueues.values())) + sum(map(len, queue.taken.values()))
+            deliveries = sum(map(len, queue.taken.values()))
+            checked += sum(map(len, queue.enqueues.values())) + deliveries
+            redelivered += deliveries - len(queue.taken)
             if self.at_least_once:
                 queue.confirmed_until = _confirmed_until(queue, operations, nodes)
-                drains = [op for op in queue.empty if op.f == "drain"]
-                if self.last_dequeue_drains and not drains and not queue.abandoned:
-                    drains = [op for op in queue.empty if op.invoked == operations[-1].invoked]
-                queue.empty = drains
-                tally["again"] = tally.get("again", 0) + sum(len(takers) - 1 for takers in queue.taken.values())
-            lost += [(queue, one) for one in _check(key, queue, findings, tally, allow_duplicates=self.at_least_once)]
-            if tally["unsettled"] and undecided_key is None:
+                queue.empty = self._drains(queue, last=operations[-1])
+            _check_dequeues(key, queue, findings, allow_duplicates=self.at_least_once)
+            lost += [(queue, missing) for missing in _find_lost(queue, tally)]
+            if tally.unsettled and undecided_key is None:
                 undecided_key = key
-        lost_by_key = Counter(one.enqueue.key for _, one in lost)
-        for queue, one in lost:
-            _report_lost(findings, queue, one, lost_by_key, tally["enqueued"])
+        lost_by_key = Counter(missing.enqueue.key for _, missing in lost)
+        for queue, missing in lost:
+            _report_lost(findings, queue, missing, lost_by_key, tally.enqueued)
+
         guarantee = AT_LEAST_ONCE if self.at_least_once else GUARANTEE
-        result = findings.result(self.name, guarantee, operations=checked, unknown=_unknown_reason(tally), **tally)
+        unknown = _unknown_reason(tally)
+        result = findings.result(self.name, guarantee, operations=checked, unknown=unknown, **asdict(tally))
+        if self.at_least_once and recording.history.operations:
+            result.details["again"] = redelivered
         if undecided_key is not None:
             result.details["undecided_key"] = undecided_key
         if warnings := [f"{text}." for text in _excuses(tally) if text != result.reason]:
             result.details["warnings"] = warnings
         return result
 
+    def _drains(self, queue: Queue, last: Operation) -> list[Operation]:
+        """Returns the operations that prove a queue with redelivery empty. `last` is its last operation."""
+        drains = [op for op in queue.empty if op.f == "drain"]
+        if self.last_dequeue_drains and not drains and not queue.abandoned:
+            return [op for op in queue.empty if op.invoked == last.invoked]
+        return drains
+
 
 def doubt_excuses(result: Result, history: History) -> Result:
-    """Adds the excused losses to a pass of linearizability, for which any number of timeouts may hide them."""
+    """Applies the limit on excused elements to a valid result of linearizability, which tolerates any number."""
     timed_out = {f for f, outcomes in count(history.operations).items() if outcomes["info"]}
     if result.verdict is not Verdict.VALID or timed_out.isdisjoint((*REMOVALS, "drain")):
         return result
-    tally = dict.fromkeys(_COUNTS, 0)
-    for key, operations in by_key(history.operations).items():
-        _check(key, read_queue(operations), Findings(), tally, allow_duplicates=False)
+    tally = _Tally()
+    for operations in by_key(history.operations).values():
+        _find_lost(read_queue(operations), tally)
     if "drain" not in timed_out:  # nobody tried to remove the elements that remain
-        tally["unsettled"] = 0
-    if tally["enqueued"] and (reason := _unknown_reason(tally)):
+        tally.unsettled = 0
+    if tally.enqueued and (reason := _unknown_reason(tally)):
         result.verdict, result.reason = Verdict.UNKNOWN, reason
     elif warnings := _excuses(tally):
         result.details["warnings"] = [f"{text}." for text in warnings]
@@ -143,33 +159,35 @@ def _node(op: Operation) -> str | None:
 
 
 def _confirmed_until(queue: Queue, operations: Iterable[Operation], nodes: Iterable[str | None]) -> int:
-    """Returns the last event after which a drain returned elements, or every node that serves found the queue empty."""
+    """Returns the last event after which the queue was certainly emptied.
+
+    That takes a drain that returned elements, or else an empty result or a `not-leader` from every node."""
     rejected = [op for op in operations if op.completion and (op.completion.error or "").startswith(NOT_LEADER)]
     latest = {_node(op): op.invoked for op in sorted([*queue.empty, *rejected], key=lambda op: op.invoked)}
     by_every_node = min((latest.get(node, -1) for node in nodes), default=-1)
     return max([by_every_node, *(op.invoked for op in queue.empty if op.value)])
 
 
-def _excuses(tally: dict[str, int]) -> list[str]:
+def _excuses(tally: _Tally) -> list[str]:
     texts = []
-    if tally["excused"]:
-        takers = "drains or dequeues" if tally["excused_by_drains"] else "dequeues"
+    if tally.excused:
+        takers = "drains or dequeues" if tally.excused_by_drains else "dequeues"
         texts.append(
-            f"{tally['excused']:,} of {plural(tally['enqueued'], 'acknowledged element')} never came out: either lost, "
+            f"{tally.excused:,} of {plural(tally.enqueued, 'acknowledged element')} never came out: either lost, "
             f"or removed by {takers} that got no response"
         )
-    if number := tally["unacknowledged"]:
+    if number := tally.unacknowledged:
         texts.append(f"{plural(number, 'received element')} counted as dequeued after an unanswered acknowledgement")
     return texts
 
 
-def _unknown_reason(tally: dict[str, int]) -> str | None:
-    if not tally["enqueued"] + tally["dequeued"]:
+def _unknown_reason(tally: _Tally) -> str | None:
+    if not tally.enqueued and not tally.dequeued:
         return "no enqueue was acknowledged and nothing was dequeued"
-    if tally["unsettled"]:
-        remaining = plural(tally["unsettled"], "acknowledged element")
+    if tally.unsettled:
+        remaining = plural(tally.unsettled, "acknowledged element")
         return f"{remaining} may remain: the queue was not emptied through every node since"
-    if tally["excused_by_drains"] or tally["excused"] > max(FEW_EXCUSED, MAX_EXCUSED_SHARE * tally["enqueued"]):
+    if tally.excused_by_drains or tally.excused > max(FEW_EXCUSED, MAX_EXCUSED_SHARE * tally.enqueued):
         return _excuses(tally)[0]
     return None
 
@@ -212,42 +230,50 @@ def _take(queue: Queue, op: Operation) -> None:
         queue.empty.append(op)
 
 
-def _check(
-    key: str | None, queue: Queue, findings: Findings, tally: dict[str, int], *, allow_duplicates: bool
-) -> list[Missing]:
-    """Reports the elements that came out too often, and returns those that are lost."""
+def _check_dequeues(key: str | None, queue: Queue, findings: Findings, *, allow_duplicates: bool) -> None:
+    """Reports the elements that came out without having been enqueued, or too often."""
     abandoned = {element: deliveries[-1] for element, deliveries in queue.abandoned.items()}
     for element, receiver in (abandoned | queue.unacknowledged).items():
         if element not in queue.taken:
             _check_taken(key, queue.enqueues.get(element, []), [receiver], findings)
     for element, takers in queue.taken.items():
         _check_taken(key, queue.enqueues.get(element, []), takers[:1] if allow_duplicates else takers, findings)
-    missing = []
-    empties = _EmptyObservations(queue.empty)
-    for element, enqueues in queue.enqueues.items():
-        known = [op for op in enqueues if op.outcome is EventType.OK]
-        out = len(queue.taken.get(element, ()))
-        if not out and element in queue.unacknowledged:
-            tally["unacknowledged"] += 1
-            out = 1
-        tally["enqueued"] += len(known)
-        tally["dequeued"] += out
-        tally["recovered"] += max(0, min(out, len(enqueues)) - len(known))
-        # Count the last acknowledged enqueues as missing, since they constrain the least.
-        for enqueue in sorted(known, key=lambda op: op.returned)[out:]:
-            empty = empties.first_after(enqueue.returned)
-            if empty is None:
-                tally["unsettled"] += 1
-            else:
-                missing.append(Missing(enqueue, empty))
+
+
+def _find_lost(queue: Queue, tally: _Tally) -> list[Missing]:
+    """Returns the missing elements that nothing excuses, and adds all elements to the tally."""
+    missing = _find_missing(queue, tally)
     unexplained = _without_dequeue(missing, queue)
     drained_from = min((op.invoked for op in queue.unknown_drains), default=PENDING)
     lost = [one for one in unexplained if one.empty.returned < drained_from]
-    tally["excused"] += len(missing) - len(lost)
-    tally["excused_by_drains"] += len(unexplained) - len(lost)
     confirmed = [one for one in lost if one.enqueue.returned < queue.confirmed_until]
-    tally["unsettled"] += len(lost) - len(confirmed)
+    tally.excused += len(missing) - len(lost)
+    tally.excused_by_drains += len(unexplained) - len(lost)
+    tally.unsettled += len(lost) - len(confirmed)
     return confirmed
+
+
+def _find_missing(queue: Queue, tally: _Tally) -> list[Missing]:
+    missing = []
+    empties = _EmptyObservations(queue.empty)
+    for element, enqueues in queue.enqueues.items():
+        acknowledged = [op for op in enqueues if op.outcome is EventType.OK]
+        dequeued = len(queue.taken.get(element, ()))
+        if not dequeued and element in queue.unacknowledged:
+            tally.unacknowledged += 1
+            dequeued = 1
+        tally.enqueued += len(acknowledged)
+        tally.dequeued += dequeued
+        tally.recovered += max(0, min(dequeued, len(enqueues)) - len(acknowledged))
+        # If an element was enqueued several times, the last enqueues count as missing. They are the easiest to excuse,
+        # so this may overlook a loss but never invents one.
+        for enqueue in sorted(acknowledged, key=lambda op: op.returned)[dequeued:]:
+            empty = empties.first_after(enqueue.returned)
+            if empty is None:
+                tally.unsettled += 1
+            else:
+                missing.append(Missing(enqueue, empty))
+    return missing
 
 
 def _check_taken(
@@ -266,18 +292,23 @@ class _EmptyObservations:
 
     def __init__(self, empty: Sequence[Operation]) -> None:
         self._by_start = sorted(empty, key=lambda op: -op.invoked)
-        self._first: list[Operation] = []
-        for op in self._by_start:
-            best = self._first[-1] if self._first else op
-            self._first.append(min(best, op, key=lambda one: one.returned))
+        self._first = list(accumulate(self._by_start, _first_to_return))
+        """At position i, the one that ended first among the i + 1 that began last."""
 
     def first_after(self, index: int) -> Operation | None:
         later = bisect_left(self._by_start, -index, key=lambda op: -op.invoked)
         return self._first[later - 1] if later else None
 
 
+def _first_to_return(one: Operation, other: Operation) -> Operation:
+    return other if other.returned < one.returned else one
+
+
 def _without_dequeue(missing: Sequence[Missing], queue: Queue) -> list[Missing]:
-    """Returns the missing elements that no indeterminate dequeue can have removed."""
+    """Returns the missing elements that no indeterminate dequeue can have removed.
+
+    Any such dequeue suits an element if it was invoked before the queue was found empty. These sets are nested, so
+    serving the elements with the earliest deadline first excuses as many as possible (Hall's theorem)."""
     invoked = sorted(op.invoked for op in queue.unknown_dequeues)
     given, unexplained = 0, []
     for one in sorted(missing, key=lambda one: one.empty.returned):
@@ -288,24 +319,24 @@ def _without_dequeue(missing: Sequence[Missing], queue: Queue) -> list[Missing]:
     return unexplained
 
 
-def _report_lost(findings: Findings, queue: Queue, one: Missing, lost: Counter[str | None], enqueued: int) -> None:
-    """`lost` counts the lost elements by key, and `enqueued` the acknowledged ones of all queues."""
-    put, saw = one
+def _report_lost(findings: Findings, queue: Queue, missing: Missing, lost: Counter[str | None], enqueued: int) -> None:
+    """`lost` counts the lost elements by key, and `enqueued` the acknowledged elements of all queues."""
+    enqueue, empty = missing
 
     def describe() -> Description:
-        sent = f"process {put.process}'s enqueue of {value(put.value)} was acknowledged {at(completed_ns(put))}"
-        emptied = "drained the queue" if saw.value else "found the queue empty"
-        end = f"process {saw.process} {emptied} {at(completed_ns(saw))}{_loss_count(queue, put.key, lost, enqueued)}"
-        deliveries = queue.abandoned.get(canonical(put.value))
+        sent = f"process {enqueue.process}'s enqueue of {value(enqueue.value)} was acknowledged {at(enqueue.done_ns)}"
+        emptied = "drained the queue" if empty.value else "found the queue empty"
+        end = f"process {empty.process} {emptied} {at(empty.done_ns)}{_loss_count(queue, enqueue.key, lost, enqueued)}"
+        deliveries = queue.abandoned.get(canonical(enqueue.value))
         if not deliveries:
-            return f"{sent}, the element was never dequeued, and {end}", (put, saw)
+            return f"{sent}, the element was never dequeued, and {end}", (enqueue, empty)
         last = deliveries[-1]
         last_to = "last to" if len(deliveries) > 1 else "to"
-        delivered = f"{times(len(deliveries))}, {last_to} process {last.process}"
-        fate = "never acknowledged, and never delivered again"
-        return f"{sent}. It was delivered {delivered} {at(last.done_ns)}, {fate}, although {end}", (put, last, saw)
+        delivered = f"{times(len(deliveries))}, {last_to} process {last.process} {at(last.done_ns)}"
+        text = f"{sent}. It was delivered {delivered}, never acknowledged, and never delivered again, although {end}"
+        return text, (enqueue, last, empty)
 
-    findings.add("lost", describe, key=put.key, element=put.value)
+    findings.add("lost", describe, key=enqueue.key, element=enqueue.value)
 
 
 def _loss_count(queue: Queue, key: str | None, lost: Counter[str | None], enqueued: int) -> str:
@@ -320,16 +351,12 @@ def _report_extra_dequeue(
     findings: Findings, key: str | None, sent: Sequence[Operation], takers: Sequence[Operation]
 ) -> None:
     last = takers[-1]
-    element = next((op.value for op in sent), None)
-
-    def describe() -> Description:
-        if not sent:
-            text = f"process {last.process} dequeued an element {at(completed_ns(last))} that was never enqueued"
-            return text, (last,)
-        text = (
-            f"{value(element)} was enqueued at most {times(len(sent))} but dequeued {times(len(takers))}, "
-            f"last by process {last.process} {at(completed_ns(last))}"
-        )
-        return text, (*sent, *takers)
-
-    findings.add("duplicated" if sent else "unexpected", describe, key=key)
+    if not sent:
+        text = f"process {last.process} dequeued an element {at(last.done_ns)} that was never enqueued"
+        findings.report("unexpected", text, last, key=key)
+        return
+    text = (
+        f"{value(sent[0].value)} was enqueued at most {times(len(sent))} but dequeued {times(len(takers))}, "
+        f"last by process {last.process} {at(last.done_ns)}"
+    )
+    findings.report("duplicated", text, *sent, *takers, key=key)

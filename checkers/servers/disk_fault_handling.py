@@ -47,7 +47,8 @@ class DiskFaultResponse:
 
 
 def _violations(events: Sequence[Event]) -> Iterator[tuple[Event, str, str]]:
-    pids: dict[tuple[str | None, str], int | None] = {}
+    """Yields the event, the node and a description for each node that ignored a disk fault."""
+    pids: dict[tuple[str | None, str], int | None] = {}  # each server's pid at the injection, by fault id and node
     for event in events:
         value = event.value if isinstance(event.value, Mapping) else {}
         for node, evidence in _by_node(event):

@@ -50,18 +50,10 @@ SUSPICIOUS: Final = {
 PATTERNS: Final[Mapping[str, str]] = MappingProxyType(FATAL | SUSPICIOUS)
 """Named regular expressions that no log line should match."""
 KEYWORDS: Final = (
-    *("panic", "atal error", "egmentation ", "terminate called ", "(core dumped)", " signal", '"s":"F",', "PANIC:  "),
-    *(
-        "ssertion",
-        "Sanitizer",
-        "CRITICAL",
-        "Traceback (most",
-        " [running]",
-        "WARNING: DATA RACE",
-        "Exception in thread",
-    ),
-    *("java.lang.", "runtime error: ", "CRASH REPORT", "Unhandled", "Uncaught ", "Out of memory: ", " bytes failed"),
-)
+    "panic", "atal error", "egmentation ", "terminate called ", "(core dumped)", " signal", '"s":"F",', "PANIC:  ",
+    "ssertion", "Sanitizer", "CRITICAL", "Traceback (most", " [running]", "WARNING: DATA RACE", "Exception in thread",
+    "java.lang.", "runtime error: ", "CRASH REPORT", "Unhandled", "Uncaught ", "Out of memory: ", " bytes failed",
+)  # fmt: skip
 """Every line that matches `PATTERNS` contains one of these. Searching for plain text is far faster than matching."""
 DECLARED: Final = "declared"
 MAX_ANOMALIES: Final = 10
@@ -97,7 +89,9 @@ class NodeLogs:
         io_failed = {node for period in periods if period.effects & _FAILS_IO for node in period.targets}
         anomalies, suspicious = list[Anomaly](), list[Anomaly]()
         for node, log in sorted(recording.logs.items()):
-            tolerated = () if self.strict else PATTERNS if node in excused else SUSPICIOUS
+            tolerated: Container[str] = ()
+            if not self.strict:
+                tolerated = PATTERNS if node in excused else SUSPICIOUS
             for finding, fails in self._scan(node, log, refusals[node], tolerated, node in io_failed):
                 (anomalies if fails else suspicious).append(finding)
         return Result(
@@ -115,7 +109,7 @@ class NodeLogs:
     def _scan(
         self, node: str, log: str, refusals: Set[str], tolerated: Container[str], io_failed: bool
     ) -> Iterator[tuple[Anomaly, bool]]:
-        """Yields each finding, and whether it is a failure. A stack trace is one finding."""
+        """Yields each finding, and whether it is a failure, which it is unless its pattern's name is `tolerated`."""
         named = [*((DECLARED, pattern) for pattern in self.failure_patterns), *self.patterns.items()]
         patterns = [(name, re.compile(pattern)) for name, pattern in named]
         ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
@@ -127,6 +121,7 @@ class NodeLogs:
             if name is None or line.strip() in refusals:
                 continue
             fails = name not in tolerated
+            # A stack trace is one finding, unless a failure follows within one that began as a warning.
             if number <= reported_through and (reported_failure or not fails):
                 continue
             crash = parse_crash(lines[number - 1 : number + MAX_LINES])

@@ -1,7 +1,9 @@
 """Decides whether a server's exit was a crash of its own, or the result of a fault.
 
-A fault explains an exit on one of its targets between its injection and its healing, if it has such an effect. A fault
-that only kills does not explain the exit of the process that healing starts afterwards: that server cannot recover.
+`downtimes` turns the faults into the periods in which they may end a server's process. `is_crash` compares one exit
+with those, and `check_exits` reports the crashes of a run, with the reasons that the servers logged.
+
+A fault that only kills does not explain the exit of the process that its healing starts: that server cannot recover.
 """
 
 from __future__ import annotations
@@ -9,6 +11,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Any, Final
 
 import msgspec
@@ -29,7 +32,7 @@ from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 ORDERLY_CODES: Final = (None, 0, 137, 143)
-"""A server that was killed or that shut down has not panicked."""
+"""The exit codes of a server that shut down or was killed, rather than panicked."""
 NAME: Final = "server-exits"
 SILENT_FOR: Final = "silent_for_s"
 """The evidence key of a server that was killed, because it did not respond for this long after its disk's repair."""
@@ -39,9 +42,9 @@ QUIT_DELAY_NS: Final = 10_000_000_000
 """How long after healing a server may still be on its way out, for example while it writes a core dump."""
 QUOTED_LINES: Final = 3
 QUOTED_CHARACTERS: Final = 300
-"""Earlier lines are left out beyond this length."""
+"""The limits for quoting the end of a log. The last line is always quoted."""
 RECENT_NS: Final = 10_000_000_000
-"""A crash names a fault that ended at most this long before it."""
+"""The report of a crash mentions a fault that ended at most this long before it."""
 MAX_REPORTED: Final = 10
 _SIGNALLED: Final = 128
 """Shells and container engines add this to the number of the signal that ended a process."""
@@ -68,7 +71,8 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     expected: bool = False
     """True if the server exits by design: the system declares this code, or a restart policy provides for it."""
     faulty_dependencies: list[str] | None = None
-    """If it relies on its restart policy, the nodes that it needs and that had a fault. It is empty during startup."""
+    """Set if the exit is expected because of a restart policy. It lists the nodes that the service depends on and that
+    had a fault, and is empty for an exit during startup."""
 
     @property
     def signalled(self) -> bool:
@@ -84,7 +88,9 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def silent_site(self) -> str:
-        """The site of a crash without an error. It differs from that of earlier releases, which recognized fewer."""
+        """Takes the place of `Crash.site` if the log shows no error.
+
+        The text differs on purpose from that of earlier releases, which recognized fewer errors."""
         return f"exit code {self.code} without an error message" if self.code and not self.signalled else self.how
 
     def crash(self, log: Sequence[str] = ()) -> Crash | None:
@@ -108,22 +114,25 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
 
 @dataclass
 class Downtime:
-    """The period in which one fault may take servers down. None means "not yet"."""
+    """The period in which one fault may take servers down."""
 
     targets: Sequence[str]
     effects: Effects
     begin: int
     undeclared_kind: str | None = None
-    """The kind of the fault, if its effects are only assumed."""
+    """The kind of the fault, if it declares no effects, so that they are only assumed."""
     healing: int | None = None
-    """From this time on, the fault kills nothing more."""
+    """When its healing began, if it has. From then on, the fault kills nothing more."""
     end: int | None = None
+    """When its healing succeeded, if it has."""
     heal_failed: bool = False
     graceful: bool = False
+    """True if it asked the servers to stop, rather than killing them."""
     kills_child: bool = False
-    """A parent may then shut down its other children, which takes a while, and exit."""
+    """True if it kills only a child process. The parent may then take a while to stop the others, and exit."""
 
     def covers(self, exited: ServerExit) -> bool:
+        """Returns True for an exit of a target during the period."""
         if exited.node not in self.targets or exited.time < self.begin:
             return False
         delay_ns = QUIT_DELAY_NS if self.effects & MAKES_SERVERS_QUIT or self.kills_child else 0
@@ -142,14 +151,18 @@ class Downtime:
 
     def was_repaired_before(self, exited: ServerExit) -> bool:
         """Returns whether this fault impaired a disk, which worked again when the process started."""
-        only_impairs_disk = self.effects & MAKES_SERVERS_QUIT == {Effect.IMPAIRS_DISK}
+        only_impairs_disk = (self.effects & MAKES_SERVERS_QUIT) == {Effect.IMPAIRS_DISK}
         return only_impairs_disk and self.healing is not None and exited.started > self.healing
 
 
-def _stops(event: Event, key: str = FORCED) -> dict[str, dict[str, Any]]:
-    """Returns the evidence of an event's graceful stops, or of those with another key, by node."""
+def _evidence_with(event: Event, key: str) -> dict[str, dict[str, Any]]:
+    """Returns an event's evidence by node, for the nodes whose evidence has this key."""
     by_node = event.evidence if isinstance(event.evidence, dict) else {}
-    return {node: seen for node, seen in by_node.items() if isinstance(seen, dict) and key in seen}
+    return {node: evidence for node, evidence in by_node.items() if isinstance(evidence, dict) and key in evidence}
+
+
+def _is_graceful_stop(event: Event) -> bool:
+    return bool(_evidence_with(event, FORCED))  # such a stop always records whether it had to be forced
 
 
 def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
@@ -168,27 +181,30 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
 
 
 def _downtime(fault: FaultInterval, never_healed: bool) -> Downtime:
+    """Returns a fault's period. `never_healed` is true if the final heal of all faults failed."""
     request = fault.recorded[0]
-    heals = [event for event in fault.recorded if event.value.get("action") == "end"]
     targets, effects = request.value.get("targets", ()), effects_of(request)
+    heals = [event for event in fault.recorded if event.value.get("action") == "end"]
+    heal_failed = any(event.type is EventType.FAIL for event in heals)
     end = None
     if heals and heals[-1].type is EventType.OK:
         end = heals[-1].time
-    elif fault.begun is not None and fault.begun.type is EventType.FAIL:
-        end = fault.begun.time  # an injection that fails is undone at once
+    elif fault.begun is not None and fault.begun.type is EventType.FAIL:  # a failed injection is undone at once
         if never_healed and not effects & MAKES_SERVERS_QUIT:
             # It may have found nothing to kill, because the server was already exiting at every start.
-            return Downtime(targets, effects, request.time, healing=request.time, end=end, heal_failed=True)
-    heal_failed = any(event.type is EventType.FAIL for event in heals)
+            return Downtime(
+                targets, effects, request.time, healing=request.time, end=fault.begun.time, heal_failed=True
+            )
+        end = None if heal_failed else fault.begun.time
     return Downtime(
         targets,
         effects,
         request.time,
         undeclared_kind=fault.kind if declared_effects(request) is None else None,
         healing=heals[0].time if heals else None,
-        end=None if heal_failed and heals[-1].type is not EventType.OK else end,
+        end=end,
         heal_failed=heal_failed,
-        graceful=any(map(_stops, fault.recorded)),
+        graceful=any(map(_is_graceful_stop, fault.recorded)),
         kills_child=bool(fault.details.get(CHILD)),
     )
 
@@ -202,7 +218,7 @@ def _final_downtime(request: Event, latest: Event) -> Downtime:
         healing=request.time,
         end=latest.time if latest.type is EventType.OK else None,
         heal_failed=latest.type is EventType.FAIL,
-        graceful=bool(_stops(latest)),
+        graceful=_is_graceful_stop(latest),
     )
 
 
@@ -219,24 +235,22 @@ def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
     return not covering or exited.signalled or attempts_ran_out
 
 
-def _undeclared_excuse(exited: ServerExit, periods: Sequence[Downtime]) -> str | None:
-    """Returns the kind of a fault without declared effects, if only such a fault accounts for an exit."""
-    kinds = [period.undeclared_kind for period in periods if period.covers(exited) and period.caused(exited)]
-    return None if None in kinds else kinds[0]
-
-
-def _forced_stops(nemesis: Iterable[Event]) -> Iterator[tuple[str, str]]:
-    """Yields a key and a warning for each server that had to be killed, because it did not exit by itself."""
+def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
+    """Returns warnings about servers that had to be killed because they did not exit. It keeps one for each cause."""
+    warnings = {}
     for event in nemesis:
-        for node, seen in _stops(event, SILENT_FOR).items():
-            text = f"{node} neither exited at a disk error nor responded within {seen[SILENT_FOR]} s of the repair"
-            yield SILENT_FOR, f"{text}, so it was killed."
-        for node, seen in _stops(event).items():
-            if seen[FORCED]:
-                text = (
-                    f"{node} was killed, because it was still running {seen.get('waited_s')} s after its stop signal."
+        for node, evidence in _evidence_with(event, SILENT_FOR).items():
+            warnings[SILENT_FOR] = (
+                f"{node} neither exited at a disk error nor responded within {evidence[SILENT_FOR]} s of the repair, "
+                "so it was killed."
+            )
+        for node, evidence in _evidence_with(event, FORCED).items():
+            if evidence[FORCED]:
+                warnings[FORCED] = (
+                    f"{node} was killed, because it was still running {evidence.get('waited_s')} s after its stop "
+                    "signal. Check that the signal reaches the server, or raise the grace period."
                 )
-                yield FORCED, f"{text} Check that the signal reaches the server, or raise the grace period."
+    return warnings
 
 
 def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
@@ -252,21 +266,22 @@ def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     recent = [each for each in faults if each.effective and each.overlaps(exited.time - RECENT_NS, exited.earliest)]
     if not recent:
         return ""
-    # The fault that was active most recently, and of several the one that began last.
-    last = max(recent, key=lambda each: (min(each.to_ns(exited.time), exited.time), each.from_ns))
-    name, since_ns = last.phrase, exited.time - last.to_ns(exited.time)
-    if since_ns > 0:
-        return f", {since_ns / 1e9:.1f} s after {name} ended"
-    return f" while {name} was being healed" if last.end and last.end.time < exited.time else f" during {name}"
+    if active := [fault for fault in recent if fault.until_ns >= exited.time]:
+        last = max(active, key=lambda fault: fault.from_ns)
+        was_being_healed = last.end is not None and last.end.time < exited.time
+        return f" while {last.phrase} was being healed" if was_being_healed else f" during {last.phrase}"
+    last = max(recent, key=attrgetter("until_ns", "from_ns"))
+    return f", {(exited.time - last.until_ns) / 1e9:.1f} s after {last.phrase} ended"
 
 
 def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
     """Yields each exit, what its node logged since the previous one, and the number of lines before that."""
-    split = {node: logs.get(node, "").splitlines() for node in {exited.node for exited in exits}}
-    read = dict.fromkeys(split, 0)
+    lines_of = {node: logs.get(node, "").splitlines() for node in {exited.node for exited in exits}}
+    consumed = dict.fromkeys(lines_of, 0)
     for exited in exits:
-        lines, begin = split[exited.node], read[exited.node]
-        read[exited.node] = end = _end_of_process(exited, lines, begin)
+        lines, begin = lines_of[exited.node], consumed[exited.node]
+        end = _end_of_process(exited, lines, begin)
+        consumed[exited.node] = end
         yield exited, lines[begin:end], begin
 
 
@@ -305,12 +320,13 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
 
 
 def _most_varied(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
-    """Limits the crashes, so that a crash loop does not push out the first of another kind."""
+    """Limits the crashes, keeping the first at each site, so that a crash loop does not push out the others."""
     first_by_site: dict[str, int] = {}
     for position, anomaly in enumerate(anomalies):
         first_by_site.setdefault(anomaly.details["site"], position)
-    ranked = sorted(range(len(anomalies)), key=lambda position: position not in first_by_site.values())
-    return [anomalies[position] for position in sorted(ranked[:MAX_REPORTED])]
+    firsts = list(first_by_site.values())
+    repeats = [position for position in range(len(anomalies)) if position not in firsts]
+    return [anomalies[position] for position in sorted((firsts + repeats)[:MAX_REPORTED])]
 
 
 def _why_no_crash(exited: ServerExit) -> str:
@@ -330,21 +346,24 @@ def exit_advice(results: Iterable[Result]) -> list[str]:
 
 
 def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
-    """Reports the crashes among a run's exits. One that a really full disk explains only makes the run unknown."""
+    """Reports the crashes among a run's exits. If a disk was full without any fault, the verdict is only unknown."""
     events = list(nemesis)
     periods = downtimes(events)
-    anomalies, warnings, reason = [], dict(_forced_stops(events)), None
+    warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
+    anomalies, reason = [], None
     for exited, log, lines_before in _with_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
-        if not is_crash(exited, periods):
-            if not any(period.covers(exited) and period.caused(exited) for period in periods):
-                warnings.setdefault(exited.node, f"{_why_no_crash(exited)} {exited.describe(log=log)}")
-            elif kind := _undeclared_excuse(exited, periods):
-                text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
-                warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")
-        elif any(_DISK_FULL in line.lower() for line in exited.log):
-            reason = f"a disk is full, which no fault caused: {exited.describe()}"
-        else:
-            anomalies.append(_anomaly(exited, events, log, lines_before))
+        causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
+        if is_crash(exited, periods):
+            if any(_DISK_FULL in line.lower() for line in exited.log):
+                reason = f"a disk is full, which no fault caused: {exited.describe()}"
+            else:
+                anomalies.append(_anomaly(exited, events, log, lines_before))
+        elif not causes:
+            warnings.setdefault(exited.node, f"{_why_no_crash(exited)} {exited.describe(log=log)}")
+        elif all(cause.undeclared_kind for cause in causes):
+            kind = str(causes[0].undeclared_kind)
+            text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
+            warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")
     verdict = Verdict.UNKNOWN if reason else Verdict.VALID
     return Result(
         checker=NAME,

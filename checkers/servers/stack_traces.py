@@ -1,4 +1,9 @@
-"""Extracts the error and its source location from a stack trace in a server's log."""
+"""Extracts the error and its source location from a stack trace in a server's log.
+
+`parse_crash` reads a trace that starts at a known line, and `last_crash` searches the end of a log for the reason why a
+process died. Both return a `Crash`. Its `site` is the error and the location without anything that varies between
+runs, which lets a search recognize the same crash again. `innermost` and `short_error` shorten an error's text.
+"""
 
 from __future__ import annotations
 
@@ -12,6 +17,8 @@ import msgspec
 
 MAX_LINES: Final = 400
 """How far a stack trace is followed."""
+
+# Stack traces, by language.
 _TRACEBACK: Final = "Traceback (most recent call last)"
 _CHAINED: Final = ("The above exception was the direct cause", "During handling of the above exception")
 _PYTHON_FRAME: Final = re.compile(r'\s+File "(.+)", line (\d+), in (.+)')
@@ -22,7 +29,9 @@ _JAVA_THREAD: Final = re.compile(r'Exception in thread "[^"]*" (.+)')
 _JAVA_EXCEPTION: Final = re.compile(r"(?:Caused by: )?((?:[\w$]+\.)+[\w$]*(?:Exception|Error)\b.*)")
 _JAVA_FRAME: Final = re.compile(r"\s+at (?:\S+/)?(\S+)\((\S+):(\d+)\)")
 _NATIVE_FRAME: Final = re.compile(
+    # gdb and sanitizers: #1 0x4f2a in flush(int) src/log.cc:17:3
     r"\s*#\d+ +(?P<address>0x[0-9a-f]+) (?:in )?(?P<function><unknown>|[^\s(]+)(?:.* (?P<file>\S+:\d+)(?::\d+)?$)?"
+    # glibc: ./server(flush+0x1c) [0x4f2a]
     r"|\S+\((?P<symbol>[^()+]*)(?:\(.*\))?\+0x[0-9a-f]+\) ?\[(?P<bracketed>0x[0-9a-f]+)\]"
 )
 _REPORTING_FRAME: Final = re.compile(
@@ -32,16 +41,19 @@ _REPORTING_FRAME: Final = re.compile(
     re.IGNORECASE,
 )
 """Frames that start a thread or report a crash, and so are the same for every bug."""
-_REASONS: Final = (
+
+# Log lines that report an error.
+_FATAL_REPORTS: Final = (
     re.compile(r"^(?:panic: |fatal error: ).*"),
     re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
     re.compile(r"ERROR: \w+Sanitizer\b.*|\bcrashed by signal\b.*|\bAssertion failure\b.*"),
     re.compile(r"(?:\b[\w.-]+ )?\b(?:[Gg]ot|[Ff]atal) signal:? (?:4|6|7|8|11)\b"),
 )
-"""What processes write only as they die, most telling first. Long reports follow these lines."""
+"""Lines that a process writes only as it dies, the most informative first. A long report may follow such a line."""
 _SEVERE: Final = re.compile(
     r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|EMER|ERROR|ERR)\b[]:|]*| [CF] \| |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
 )
+"""The severity of an error, in the common formats of logs."""
 _LINE_PREFIX: Final = re.compile(
     r"^.{0,60}?\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[-+]\d\d:?\d\d)?[]\s|:]*(?:\d+\|\w+\|[A-Z]+\||(?P<warning>#) )?"
 )
@@ -51,6 +63,9 @@ _COMPLAINT: Final = re.compile(
     r"|denied|already in use|unknown|unsupported|missing|not found|mismatch|refus\w+)\b",
     re.IGNORECASE,
 )
+"""Words that show a message without a severity to be an error."""
+
+# The parts of an error's text.
 _VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
 """Absolute paths, quoted names, and runs of numbers, addresses and ids."""
 MAX_QUOTED_CHARACTERS: Final = 500
@@ -64,8 +79,10 @@ _NESTED: Final = re.compile(
 """Where a structure such as Rust's `Io { source: Error("...") }` holds another error, up to that error's own words."""
 _NESTED_END: Final = re.compile(r'"[,)\s]|"$| }|, \w+: |\)+$')
 _DATA: Final = re.compile(r"\b[A-Z]\w*(?:\(| \{)")
+"""The start of a dumped structure, such as `Some(` or `LogId {`."""
 _WRAPPER: Final = re.compile(r"[^:]*\b(?:failed to|unable to|cannot|could not|error \w+ing)\b[^:]*: ", re.IGNORECASE)
 """A clause with which Go programs, among others, wrap an error."""
+
 MAX_FRAMES: Final = 4
 MAX_NATIVE_FRAMES: Final = 10
 """Frames further down are those of the thread's start."""
@@ -95,12 +112,19 @@ class Crash(NamedTuple):
     @property
     def site(self) -> str:
         """Identifies the crash across runs and commits: it has no addresses, numbers or line numbers."""
-        error = _VARIABLE.sub("#", innermost(self.error.removesuffix(" [recovered]"))).strip()
-        error = re.sub(r'"[^"]*"', lambda quoted: "#" if quoted[0].count("#") > 2 else quoted[0], error)  # quoted data
+        error = innermost(self.error.removesuffix(" [recovered]"))  # Go adds this to a panic that was raised again
+        error = _VARIABLE.sub("#", error).strip()
+        error = re.sub(r'"[^"]*"', _mask_quoted_data, error)
         while len(error) > MAX_SITE_CHARACTERS:
             error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
+        # Line numbers, the versions of Go modules and the numbers of Go closures change between commits.
         location = re.sub(r":\d+|@v[\w.+-]+|\.func[\d.]+", "", self.location)
         return f"{error} at {location}" if location else error
+
+
+def _mask_quoted_data(quoted: re.Match[str]) -> str:
+    """Replaces quoted text that has many variable parts, which makes it data rather than a message."""
+    return "#" if quoted[0].count("#") > 2 else quoted[0]
 
 
 def parse_crash(lines: Sequence[str]) -> Crash | None:
@@ -109,9 +133,11 @@ def parse_crash(lines: Sequence[str]) -> Crash | None:
 
 
 def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
-    """Returns why a process died, given its log. If it `gave_up` with an exit code, a last error is its reason."""
+    """Returns why a process died, given its log: a fatal report, or else a stack trace near the end.
+
+    If it `gave_up`, which means that it exited by itself with an error code, an error in its last lines is enough."""
     lines = lines[-MAX_REPORT_LINES:]
-    for pattern in _REASONS:
+    for pattern in _FATAL_REPORTS:
         for start in reversed(range(len(lines))):
             if found := pattern.search(lines[start]):
                 report = lines[start : start + MAX_LINES]
@@ -144,9 +170,10 @@ def _logged_exception(lines: Sequence[str]) -> Crash | None:
     messages = [number for number, line in enumerate(lines) if line[:1].strip()]  # frames are indented
     for start in reversed(messages[-MAX_SHUTDOWN_LINES:]):
         if exception := _JAVA_EXCEPTION.match(lines[start]):
-            earlier = (lines[number] for number in reversed(messages) if number < start)
-            heading = next((line for line in earlier if not _JAVA_EXCEPTION.match(line)), "")
-            return _with_java_frames(exception[1], lines[start:]) if _SEVERE.search(heading) else None
+            # The log message that introduces the chain of exceptions has the severity.
+            headings = [lines[n] for n in messages if n < start and not _JAVA_EXCEPTION.match(lines[n])]
+            is_error = bool(headings) and _SEVERE.search(headings[-1])
+            return _with_java_frames(exception[1], lines[start:]) if is_error else None
     return None
 
 
@@ -174,34 +201,43 @@ def innermost(error: str) -> str:
 
     A server often logs one error several times, each in other wrappers."""
     for nested in reversed([*_NESTED.finditer(error)]):
-        message = _NESTED_END.split(error[nested.end() :], 1)[0]
-        if data := _DATA.search(message):
-            message = message[: data.start()].rpartition(": ")[0] or message[: data.start()]
-        is_nested = re.search(r"\w(?:\(| \{)|; nested", error[: nested.end()])
-        if is_nested and len(message.split()) > 1:
+        is_in_structure = re.search(r"\w(?:\(| \{)|; nested", error[: nested.end()])
+        message = _without_data(_NESTED_END.split(error[nested.end() :], 1)[0])
+        if is_in_structure and len(message.split()) > 1:
             return message.strip()
     return error
 
 
+def _without_data(message: str) -> str:
+    """Cuts a message before a dumped structure, and before the colon that introduces it."""
+    data = _DATA.search(message)
+    if data is None:
+        return message
+    before = message[: data.start()]
+    return before.rpartition(": ")[0] or before
+
+
 def short_error(error: str, limit: int = 120) -> str:
-    """Keeps the innermost message. If that is long, it is cut after its first clause that says something, which drops
-    advice and dumps of data."""
+    """Returns the innermost message of an error.
+
+    One that exceeds the limit is cut after its first clause of several words, which drops advice and dumps of data."""
     error = innermost(error)
     if len(error) <= limit:
         return error
+    clause_start = 0
     wrappers = [*_WRAPPER.finditer(error)]
-    begin = 0
-    if len(wrappers) > 1:
-        error, begin = error[wrappers[-1].start() :].strip(), len(wrappers[-1][0].lstrip())
-    for boundary in _CLAUSE_END.finditer(error, begin):
-        if len(error[begin : boundary.start()].split()) >= MIN_CLAUSE_WORDS:
-            return error[: boundary.start()]
-        begin = boundary.end()
+    if len(wrappers) > 1:  # keep only the last, and look for the clause after it
+        error = error[wrappers[-1].start() :].strip()
+        clause_start = len(wrappers[-1][0].lstrip())
+    for clause_end in _CLAUSE_END.finditer(error, clause_start):
+        if len(error[clause_start : clause_end.start()].split()) >= MIN_CLAUSE_WORDS:
+            return error[: clause_end.start()]
+        clause_start = clause_end.end()
     return error
 
 
 def bounded(line: str) -> str:
-    """Returns a line of a log whole, unless it is a dump of data."""
+    """Truncates a log line that is too long to quote, such as a dump of data."""
     excess = len(line) - MAX_QUOTED_CHARACTERS
     return f"{line[:MAX_QUOTED_CHARACTERS]} [{excess:,} more characters]" if excess > 0 else line
 
@@ -211,31 +247,41 @@ def _python(lines: Sequence[str]) -> Crash | None:
     start = next((number for number, line in enumerate(lines[:2]) if line.startswith(_TRACEBACK)), None)
     if start is None:
         return None
-    crash, frames = None, list[str]()
+    crash = None
+    frames: list[str] = []
     for number, line in enumerate(lines[start:], start + 1):
         if frame := _PYTHON_FRAME.fullmatch(line):
             frames.insert(0, f"{_short_path(frame[1])}:{frame[2]} in {frame[3]}")
-        elif frames and line[:1].strip():
-            crash, frames = Crash(line, frames[0], number, frames[:MAX_FRAMES]), []
+        elif frames and line[:1].strip():  # the exception is the first line after the frames that is not indented
+            crash = Crash(line, frames[0], lines=number, frames=frames[:MAX_FRAMES])
+            frames = []
             if not any(following.startswith(_CHAINED) for following in lines[number : number + 2]):
                 break
     return crash
 
 
 def _go(lines: Sequence[str]) -> Crash | None:
+    """Reads the first goroutine of a panic. Each frame has two lines: the call, and its file."""
     if not lines[0].startswith(_GO_PANIC):
         return None
-    frames, first_line = list[str](), 0
+    frames: list[str] = []
+    top_frame_line = 0
     for number, (call, line) in enumerate(pairwise(lines), 2):
         if frames and not line.strip():  # the next goroutine follows
             break
-        if (frame := _GO_FRAME.match(line)) and not _REPORTING_FRAME.search(frame[1]):
-            end_of_name = "(" if call.endswith(")") else " in "  # "f(arguments)" or "created by f in goroutine 1"
-            function = call.removeprefix("created by ").rpartition(end_of_name)[0] or call
-            named = "" if call.startswith("goroutine ") else f" in {function.rpartition('/')[2]}"
-            frames.append(f"{_short_path(frame[1])}:{frame[2]}{named}")
-            first_line = first_line or number
-    return Crash(lines[0], frames[0], first_line, frames[:MAX_FRAMES]) if frames else None
+        frame = _GO_FRAME.match(line)
+        if frame and not _REPORTING_FRAME.search(frame[1]):
+            function = "" if call.startswith("goroutine ") else f" in {_go_function(call)}"
+            frames.append(f"{_short_path(frame[1])}:{frame[2]}{function}")
+            top_frame_line = top_frame_line or number
+    return Crash(lines[0], frames[0], lines=top_frame_line, frames=frames[:MAX_FRAMES]) if frames else None
+
+
+def _go_function(call: str) -> str:
+    """Returns "raft.step" for "a.org/raft.step(0x1)" and for "created by a.org/raft.step in goroutine 1"."""
+    end_of_name = "(" if call.endswith(")") else " in "
+    function = call.removeprefix("created by ").rpartition(end_of_name)[0] or call
+    return function.rpartition("/")[2]
 
 
 def _native(error: str, lines: Sequence[str]) -> Crash:
