@@ -41,7 +41,8 @@ def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = 
 
     try:
         source = Source("", history) if isinstance(history, bytes) else read_source(Path(history))
-    except OSError as error:  # callers may catch it as either
+    except OSError as error:
+        # Callers may catch either BadInput or the original type, such as FileNotFoundError.
         both = type(type(error).__name__, (BadInput, type(error)), {})
         raise both(error.errno, error.strerror, error.filename) from None
     if "format" in options:
@@ -90,6 +91,7 @@ class _CompatibilityFinder:
     PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
 
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
+        # A name without our prefix, as in the first release, can be ours only once old_names.pth has loaded the layer.
         ours = name.startswith("raftstorm.") or "raftstorm.old_names" in sys.modules
         if not ours or name.removeprefix("raftstorm.").partition(".")[0] not in self.PACKAGES:
             return None

@@ -53,15 +53,16 @@ class ColdRegisters(msgspec.Struct, frozen=True):
             key = key_name(self.prefix, context.rng.below(self.used or 1))
             return fill(Invocation(f="read", key=key, read=self.mode), context), self
         oldest, written_ns = self.live[0] if self.live else (0, context.time)
-        if self.deletes and (len(self.live) >= LIVE_KEYS or context.time - written_ns >= LIFETIME_NS):
+        is_full = len(self.live) >= LIVE_KEYS
+        if self.deletes and (is_full or context.time - written_ns >= LIFETIME_NS):
             delete = Invocation(f="write", key=key_name(self.prefix, oldest))
             return fill(delete, writers), msgspec.structs.replace(self, live=self.live[1:])
-        number = oldest if len(self.live) >= LIVE_KEYS else self._key_to_write(context)
-        live = (*(other for other in self.live if other[0] != number), (number, context.time))
+        number = oldest if is_full else self._key_to_write(context)
+        write = Invocation(f="write", key=key_name(self.prefix, number), value=self._value(context))
+        others = [(other, time_ns) for other, time_ns in self.live if other != number]
+        live = (*others, (number, context.time))
         after = msgspec.structs.replace(self, live=live, used=max(self.used, number + 1), writes=self.writes + 1)
-        return fill(
-            Invocation(f="write", key=key_name(self.prefix, number), value=self._value(context)), writers
-        ), after
+        return fill(write, writers), after
 
     def update(self, context: Context, event: Event) -> Generator:
         return self

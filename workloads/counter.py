@@ -1,8 +1,10 @@
 """counter: additions, subtractions and reads.
 
 On real nodes, the amounts are powers of three, so the digits of a sum show whether each add counted never, once or
-twice. Small amounts would not, because a few timeouts could then account for any difference. A simulation keeps those,
-since its histories must not change, and so does a counter that only converges, whose checker lists all possible sums.
+twice. With small amounts, a few timeouts could account for any difference.
+
+Two cases still use small amounts: a simulation, because a seed's history must not change between releases, and an
+eventually consistent counter, because its checker lists all possible sums.
 """
 
 from __future__ import annotations
@@ -25,7 +27,7 @@ from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read,
 
 AMOUNTS: Final = (1, 2, 3, 5, -1, -2, -3)
 POWERS: Final = 16
-"""The sum stays within 32 bits, because each round of this many powers takes back the one before."""
+"""The number of powers in a round. Rounds add and subtract in turn, which keeps the sum within 32 bits."""
 
 
 def updates(number: int, context: Context) -> Invocation:
@@ -38,8 +40,8 @@ def distinct_updates(number: int, context: Context) -> Invocation:
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    is_readable = bool(options.nodes) and not only_converges(options)
-    return half_read(gen.numbered(distinct_updates if is_readable else updates), options, processes)
+    uses_powers = bool(options.nodes) and not only_converges(options)  # a simulation has no `nodes`
+    return half_read(gen.numbered(distinct_updates if uses_powers else updates), options, processes)
 
 
 async def call(session: Counters, invocation: Invocation, min_index: int) -> Response:

@@ -6,6 +6,7 @@ keep checking fast.
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
@@ -65,6 +66,7 @@ class KeyedWorkload(_Checks):
     """True if the harness should `dequeue` through every node until the keys are empty, before the final operations."""
 
     def __post_init__(self) -> None:
+        """Moves the argument `checkers` to `own_checkers`, so that the name refers to the inherited method."""
         given = vars(self).pop("checkers")
         original = getattr(given, "__self__", None)  # dataclasses.replace passes the original's method
         vars(self)["own_checkers"] = original.own_checkers if isinstance(original, _Checks) else given
@@ -73,7 +75,7 @@ class KeyedWorkload(_Checks):
         return client_factory(system, nodes, self.call, timeout_s=options.call_timeout_s)
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
-        per_key = max(PROCESSES_PER_KEY, -(-processes // options.keys))
+        per_key = max(PROCESSES_PER_KEY, math.ceil(processes / options.keys))
         return gen.independent(
             partial(key_name, self.prefix),
             lambda key: self.operations(options, min(processes, per_key)),

@@ -23,7 +23,8 @@ from raftstorm.harness.plugins.system import Registers, System
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.workloads import cold_registers
 from raftstorm.workloads.client import client_factory
-from raftstorm.workloads.guarantees import LINEARIZABLE, checkers_for_mode, final_readers, is_strong
+from raftstorm.workloads.guarantees import checkers_for_mode, final_readers, is_strong
+from raftstorm.workloads.objects import mode_of
 from raftstorm.workloads.register_generator import Shares, final_reads, is_key, registers
 
 PREFIX: Final = "r"
@@ -53,7 +54,7 @@ class RegisterWorkload:
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
         busy = registers(
             self.prefix,
-            _mode(options),
+            mode_of(options),
             Shares(SHARES.write + SHARES.cas) if "cas" in options.omitted_operations else SHARES,
             keys=options.keys,
             ops_per_key=options.ops_per_key,
@@ -61,15 +62,15 @@ class RegisterWorkload:
             processes=processes,
         )
         # Under weaker guarantees, the checkers could not tell a deleted register from one that is not yet written.
-        deletes = options.deletes and is_strong(_mode(options))
+        deletes = options.deletes and is_strong(mode_of(options))
         if not deletes and not options.max_value_bytes:
             return busy
-        cold = cold_registers.ColdRegisters(self._cold_prefix, _mode(options), deletes, options.max_value_bytes)
+        cold = cold_registers.ColdRegisters(self._cold_prefix, mode_of(options), deletes, options.max_value_bytes)
         return gen.mix([busy, cold], weights=[1 - COLD_SHARE, COLD_SHARE])
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:
         """Reads the newest keys on every node. A deleted value may have come back on just one."""
-        mode = _mode(options)
+        mode = mode_of(options)
         nodes = final_readers(options.nodes, mode)
         busy = final_reads(self.prefix, mode, keys, in_use=options.keys, nodes=nodes)
         if not any(is_key(self._cold_prefix, key) for key in keys):
@@ -82,11 +83,7 @@ class RegisterWorkload:
 
     def checkers(self, options: WorkloadOptions) -> Sequence[Checker]:
         minimum = {f: count for f, count in MINIMUM.items() if f not in options.omitted_operations}
-        return (*checkers_for_mode(_mode(options), options.check_reads_as), Statistics(minimum))
-
-
-def _mode(options: WorkloadOptions) -> str:
-    return options.read_mode or LINEARIZABLE
+        return (*checkers_for_mode(mode_of(options), options.check_reads_as), Statistics(minimum))
 
 
 WORKLOAD: Final = RegisterWorkload()

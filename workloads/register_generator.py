@@ -6,6 +6,7 @@ recent values, so that most compare-and-sets can succeed.
 
 from __future__ import annotations
 
+import math
 import re
 from collections.abc import Sequence
 from functools import lru_cache, partial
@@ -100,7 +101,7 @@ def registers(
     prefix: str, mode: str, shares: Shares, *, keys: int, ops_per_key: int, processes: int, count_failures: bool = True
 ) -> Generator:
     """Generates operations on `keys` registers at a time, named prefix0, prefix1 and so on."""
-    per_key = max(PROCESSES_PER_KEY, -(-processes // keys))
+    per_key = max(PROCESSES_PER_KEY, math.ceil(processes / keys))
     return gen.independent(
         partial(key_name, prefix),
         lambda key: RegisterGenerator(key, mode, shares),

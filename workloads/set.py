@@ -45,7 +45,7 @@ def additions(number: int, context: Context) -> Invocation:
 
 
 class RepeatedAdditions(msgspec.Struct, frozen=True):
-    """Adds the elements in `repeats` again, and then the new element `number`."""
+    """A generator of adds. It first repeats the elements in `repeats`, and then adds the new element `number`."""
 
     number: int = 0
     repeats: tuple[int, ...] = ()
@@ -54,11 +54,11 @@ class RepeatedAdditions(msgspec.Struct, frozen=True):
         if not context.free:
             return PENDING
         if self.repeats:
-            element, rest = self.repeats[0], RepeatedAdditions(self.number, self.repeats[1:])
+            element, after = self.repeats[0], RepeatedAdditions(self.number, self.repeats[1:])
         else:
             repeats = (self.number,) if context.rng.fraction() < DUPLICATE_SHARE else ()
-            element, rest = self.number, RepeatedAdditions(self.number + 1, repeats)
-        return gen.fill(additions(element, context), context), rest
+            element, after = self.number, RepeatedAdditions(self.number + 1, repeats)
+        return gen.fill(additions(element, context), context), after
 
     def update(self, context: Context, event: Event) -> Generator:
         if event.f == "add" and event.type is EventType.INFO and event.value not in self.repeats:
@@ -69,7 +69,7 @@ class RepeatedAdditions(msgspec.Struct, frozen=True):
 def operations(options: WorkloadOptions, processes: int) -> Source:
     if options.idempotent:
         return half_read(RepeatedAdditions(), options, processes)
-    # Without an order of updates, a remove need not affect an add that its node has not seen.
+    # An eventually consistent set gets no removes, since one need not affect an add that its node has not seen.
     update = additions if "set_remove" in options.omitted_operations or mode_of(options) == EVENTUAL else updates
     return half_read(gen.numbered(update), options, processes)
 
@@ -102,16 +102,17 @@ class WithoutDuplicates:
 def _deduplicate(event: Event) -> Event:
     if event.f != "read" or not isinstance(event.value, list | tuple):
         return event
-    return msgspec.structs.replace(event, value=[*{canonical(element): element for element in event.value}.values()])
+    distinct = {canonical(element): element for element in event.value}
+    return msgspec.structs.replace(event, value=list(distinct.values()))
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
-    checkers: list[Checker] = [ConvergentSet()]
-    if not only_converges(options):
-        checkers = [ObjectLinearizability("set"), SetFull()]
-    if options.at_least_once:
-        checkers = [*map(WithoutDuplicates, checkers)]
-    return tuple(checkers if only_converges(options) else map(StrongReads, checkers))
+    def tolerant(checker: Checker) -> Checker:
+        return WithoutDuplicates(checker) if options.at_least_once else checker
+
+    if only_converges(options):
+        return (tolerant(ConvergentSet()),)
+    return (StrongReads(tolerant(ObjectLinearizability("set"))), StrongReads(tolerant(SetFull())))
 
 
 WORKLOAD: Final = KeyedWorkload(

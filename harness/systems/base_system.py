@@ -139,11 +139,8 @@ def _check_patterns(label: str, patterns: object) -> None:
             raise BadInput(f"{label} has the invalid regular expression {pattern!r}: {error}.") from error
 
 
-# Finds out whether a node serves requests, for systems that do not report a status.
-
-
 async def try_operation(session: Any, mode: str) -> None:
-    """Performs one operation that does not affect any workload.
+    """Tests whether a node serves requests, with one operation that does not affect any workload.
 
     Raises Definite (no effect) or Indefinite (unknown outcome)."""
     for name in ("read", "set_read", "counter_read", "published", "owners", "read_together"):

@@ -18,7 +18,8 @@ class CommandFailed(Exception):
 
     def __init__(self, node: str, result: CommandResult) -> None:
         self.exit_code, self.stdout, self.stderr = result
-        output = " / ".join(mask(result.stderr.strip() or result.stdout.strip(), foreign=True).splitlines()[-3:])[-300:]
+        printed = mask(result.stderr.strip() or result.stdout.strip(), foreign=True)
+        output = " / ".join(printed.splitlines()[-3:])[-300:]
         super().__init__(f"the command exited with code {self.exit_code} on {node}: {output or 'it printed nothing'}")
 
 
@@ -79,7 +80,7 @@ class Client:
     _harness_loop: asyncio.AbstractEventLoop
     _resolved: frozenset[tuple[str, int]] = frozenset()
 
-    @cached_property  # unlike a property, it gives way to a subclass's own attribute of this name
+    @cached_property  # unlike a property, it lets a subclass assign its own attribute of this name
     def nodes(self) -> Mapping[str, Node]:
         """All nodes of the cluster, by name."""
         return self._nodes

@@ -130,18 +130,19 @@ class EtcdMembership:
 
     async def _reconcile(self) -> Evidence:
         """Applies changes one at a time until the members are the desired ones. Raises ControlError."""
-        since_ns, before = self._world.now(), list[str]()
-        self._progress_ns = since_ns
+        self._progress_ns = voters_since_ns = self._world.now()
+        last_voters: list[str] = []
         while True:
             async with self._lock:
                 members, changed, last_error = await self._step()
             if not changed and not last_error:
                 return Evidence(effective=True, details={"members": [member.node for member in members]})
+            voters = [member.node for member in members if not member.learner]
+            if voters and voters != last_voters:
+                voters_since_ns, last_voters = self._world.now(), voters
             if changed:
                 self._progress_ns = self._world.now()
-            if (voting := [member.node for member in members if not member.learner]) not in ([], before):
-                since_ns, before = self._world.now(), voting
-            if not changed and self._is_late(since_ns):
+            elif self._is_late(voters_since_ns):
                 desired = ", ".join(self._desired_members())
                 return Evidence(effective=False, reason=f"the members are not yet {desired}: {last_error}")
             await self._world.sleep(POLL_INTERVAL_S)
@@ -166,7 +167,7 @@ class EtcdMembership:
         The last voter is never removed, because etcd panics if it has only learners."""
         desired = self._desired_members()
         leaving = [member for member in members if member.node not in desired or member.id in self._must_remove]
-        if not any(not member.learner for member in members if member not in leaving):
+        if all(member.learner for member in members if member not in leaving):
             leaving = [member for member in leaving if member.learner]
         learners = [member for member in members if member.learner]
         missing = [name for name in desired if name not in {member.node for member in members}]
@@ -267,13 +268,10 @@ def _transfer_evidence(leader: Status, requested: bool) -> Evidence:
     return Evidence(effective=True, details={"leader": leader.id, "term": leader.term})
 
 
-# Replaces a permanently lost etcd node with an empty one of the same name.
-#
-# The replacement gets a new member id, so the old data can be deleted as soon as the old member is removed.
-
-
 class EtcdReplacements:
-    """Replaces etcd nodes that have lost their data. `membership` is shared with membership faults."""
+    """Replaces lost etcd nodes with empty ones of the same name. `membership` is shared with membership faults.
+
+    A replacement gets a new member id, so the old data can be deleted as soon as the old member is removed."""
 
     def __init__(self, world: World, nodes: Sequence[Node], processes: Processes, membership: EtcdMembership) -> None:
         self._world = world
