@@ -16,7 +16,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import History, Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns, listing
+from raftstorm.checkers.invariants.findings import Description, Findings, listing
 from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -46,7 +46,7 @@ def convergence_time_s(history: History) -> float | None:
     keys = by_key(reads).values()
     if not reads or any(len(each) < len(nodes) or len(_by_result(each)) > 1 for each in keys):
         return None
-    return (max(map(completed_ns, reads)) - _healed_ns(history, reads[0])) / 1e9
+    return (max(read.done_ns for read in reads) - _healed_ns(history, reads[0])) / 1e9
 
 
 @dataclass(frozen=True)
@@ -57,8 +57,8 @@ class ReplicaAgreement:
         findings, reads = Findings(), settled_reads(recording.history.operations)
         for key, each in by_key(reads).items():
             if len(groups := _by_result(each)) > 1:
-                description = _describe(groups, _healed_ns(recording.history, each[0]))
-                findings.add("diverged", lambda known=description: known, key=key)  # type: ignore[misc]
+                text, involved = _describe(groups, _healed_ns(recording.history, each[0]))
+                findings.report("diverged", text, *involved, key=key)
         unknown = None if reads else "no final read succeeded"
         seconds = convergence_time_s(recording.history)
         return findings.result(self.name, GUARANTEE, operations=len(reads), unknown=unknown, converged_s=seconds)

@@ -15,14 +15,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, listing
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Findings, listing
 from raftstorm.checkers.invariants.subset_sum import Balances, Change, IndeterminateTransfers, Undecided
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -109,7 +108,8 @@ class _BankCheck:
         correct = True
         for kind, problem, others in self._violations(read):
             correct = False
-            self._findings.add(kind, partial(_describe_read, read, problem, others), key=self._key)
+            text = f"process {read.process} read {value(read.value)} {at(read.done_ns)}: {problem}"
+            self._findings.report(kind, text, *others, read, key=self._key)
             if kind not in self._findings.allowed:
                 break
         if correct:
@@ -158,19 +158,14 @@ class _BankCheck:
             self._no_snapshot(read, in_flight)
 
     def _no_snapshot(self, read: Operation, in_flight: Sequence[Operation]) -> None:
-        def describe() -> Description:
-            text = (
-                f"process {read.process} read {value(read.value)} {at(completed_ns(read))}: given all transfers "
-                f"acknowledged before it began, no choice among the {len(in_flight):,} in flight and the "
-                f"{len(self._unknowns):,} indeterminate ones gives these balances"
-            )
-            return text, [read, *(in_flight if len(in_flight) < MAX_LISTED else ())]
-
-        self._findings.add("no-snapshot", describe, key=self._key)
-
-
-def _describe_read(read: Operation, problem: str, others: Sequence[Operation]) -> Description:
-    return f"process {read.process} read {value(read.value)} {at(completed_ns(read))}: {problem}", (*others, read)
+        text = (
+            f"process {read.process} read {value(read.value)} {at(read.done_ns)}: given all transfers "
+            f"acknowledged before it began, no choice among the {len(in_flight):,} in flight and the "
+            f"{len(self._unknowns):,} indeterminate ones gives these balances"
+        )
+        self._findings.report(
+            "no-snapshot", text, read, *(in_flight if len(in_flight) < MAX_LISTED else ()), key=self._key
+        )
 
 
 def _reads(

@@ -25,7 +25,7 @@ from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
@@ -158,17 +158,14 @@ def _before(inserts: _Inserts, one: int, other: int) -> bool:
 def _report_reversal(
     findings: Findings, key: str | None, inserts: _Inserts, read: Operation, latest: int, missed: int
 ) -> None:
-    def describe() -> Description:
-        first, second = inserts.known[missed], inserts.sent[latest]
-        assert first is not None
-        text = (
-            f"process {first.process}'s insert of {_what(first)} was acknowledged {at(completed_ns(first))}, before "
-            f"process {second.process}'s of {_what(second)} was sent {at(second.invoke.time)}, but process "
-            f"{read.process} saw the second without the first {at(completed_ns(read))}"
-        )
-        return text, (first, second, read)
-
-    findings.add("causal-reverse", describe, key=key)
+    first, second = inserts.known[missed], inserts.sent[latest]
+    assert first is not None
+    text = (
+        f"process {first.process}'s insert of {_what(first)} was acknowledged {at(first.done_ns)}, before "
+        f"process {second.process}'s of {_what(second)} was sent {at(second.invoke.time)}, but process "
+        f"{read.process} saw the second without the first {at(read.done_ns)}"
+    )
+    findings.report("causal-reverse", text, first, second, read, key=key)
 
 
 def _what(op: Operation) -> str:

@@ -8,14 +8,13 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from functools import partial
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import interval, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings
+from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -44,7 +43,7 @@ class SingleOwner:
             checked += sum(op.outcome is EventType.OK for op in operations)
             for kind, problem, involved in _violations(operations):
                 if self.linearizable or kind not in STALE_READS:
-                    findings.add(kind, partial(_describe_violation, problem, involved), key=key)
+                    findings.report(kind, f"{problem}: {'; '.join(map(_describe, involved))}", *involved, key=key)
         return findings.result(
             self.name, GUARANTEE, operations=checked, unknown=None if checked else "no name was used"
         )
@@ -73,10 +72,6 @@ def _violations(operations: Sequence[Operation]) -> Iterator[Violation]:
                 yield kind, "an acknowledged claim is missing", [claim, read]
     if len(evidence) > 1:
         yield "two-owners", "several claims succeeded", list({op.invoked: op for op in evidence.values()}.values())
-
-
-def _describe_violation(problem: str, involved: Sequence[Operation]) -> Description:
-    return f"{problem}: {'; '.join(map(_describe, involved))}", involved
 
 
 def _describe(op: Operation) -> str:

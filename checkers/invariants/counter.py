@@ -21,7 +21,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -102,7 +102,7 @@ def _out_of_bounds(findings: Findings, key: str | None, bound: Bounds, operation
     def describe() -> Description:
         read = bound.read
         text = (
-            f"process {read.process} read {value(read.value)} {at(completed_ns(read))}, where the adds acknowledged "
+            f"process {read.process} read {value(read.value)} {at(read.done_ns)}, where the adds acknowledged "
             f"before it began, and those that may have counted by its end, leave {bound.least:,} to {bound.most:,}"
         )
         return text, [read, *_counterexample(bound, operations)]

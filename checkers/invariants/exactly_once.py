@@ -26,7 +26,7 @@ from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, times
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, times
 from raftstorm.checkers.invariants.set_full import Outcomes
 from raftstorm.checkers.invariants.set_observations import SetObservations
 from raftstorm.checkers.operations.canonical_json import canonical
@@ -109,7 +109,11 @@ class _Requests:
             for read in observations.repeated:
                 self._report_duplicate(read)
         for element, read in observations.unexpected.values():
-            self._report_never_sent(element, read)
+            text = (
+                f"process {read.process} read {at(read.done_ns)} that the request {value(element)} took effect, "
+                "but it had not been sent or had failed"
+            )
+            self._findings.report("never-sent", text, read, key=self._key, request=element)
         names = list(observations.numbers)
         reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
         decisive = max((op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > settled), default=-1)
@@ -132,47 +136,29 @@ class _Requests:
                 self._report_different_responses(known[0], op)
 
     def _report_different_responses(self, one: Operation, other: Operation) -> None:
-        def describe() -> Description:
-            text = (
-                f"the request {value(one.value)} returned {_response(one)} to process {one.process} "
-                f"{at(completed_ns(one))}, and {_response(other)} to process {other.process} {at(completed_ns(other))}"
-            )
-            return text, (one, other)
-
-        self._findings.add("answered-differently", describe, key=self._key, request=one.value)
+        text = (
+            f"the request {value(one.value)} returned {_response(one)} to process {one.process} "
+            f"{at(one.done_ns)}, and {_response(other)} to process {other.process} {at(other.done_ns)}"
+        )
+        self._findings.report("answered-differently", text, one, other, key=self._key, request=one.value)
 
     def _report_duplicate(self, read: Operation) -> None:
         counts = Counter(map(canonical, read.value))
         name, often = next((name, count) for name, count in counts.items() if count > 1)
         attempts = self._attempts.get(name, [])
 
-        def describe() -> Description:
-            what = value(attempts[0].value) if attempts else value(str(name))
-            text = (
-                f"the request {what} was sent {times(len(attempts))}, but took effect {times(often)} according to "
-                f"process {read.process}'s read {at(completed_ns(read))}"
-            )
-            return text, (*attempts[:MAX_LISTED], read)
-
-        self._findings.add("took-effect-twice", describe, key=self._key)
-
-    def _report_never_sent(self, element: object, read: Operation) -> None:
-        def describe() -> Description:
-            text = (
-                f"process {read.process} read {at(completed_ns(read))} that the request {value(element)} took effect, "
-                "but it had not been sent or had failed"
-            )
-            return text, (read,)
-
-        self._findings.add("never-sent", describe, key=self._key, request=element)
+        what = value(attempts[0].value) if attempts else value(str(name))
+        text = (
+            f"the request {what} was sent {times(len(attempts))}, but took effect {times(often)} according to "
+            f"process {read.process}'s read {at(read.done_ns)}"
+        )
+        self._findings.report("took-effect-twice", text, *attempts[:MAX_LISTED], read, key=self._key)
 
     def _report_lost(self, attempts: list[Operation], read_at: int) -> None:
         def describe() -> Description:
             read = next(op for op in self._operations if op.invoked == read_at)
             known = [op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked]
-            how = (
-                f"was acknowledged to process {known[0].process} {at(completed_ns(known[0]))}" if known else "was seen"
-            )
+            how = f"was acknowledged to process {known[0].process} {at(known[0].done_ns)}" if known else "was seen"
             text = (
                 f"the request {value(attempts[0].value)} {how}, and process {read.process}'s read, which began "
                 f"{at(read.invoke.time)}, does not contain it, nor does any later read"

@@ -25,7 +25,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Description, Findings
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -110,34 +110,27 @@ class _Lock:
             if op.outcome is not EventType.FAIL or _has_error(op, "not-held"):
                 ends[_owner(op)].append(op)
         holds = [_hold(acquire, ends.get(_owner(acquire), ())) for acquire in self.acquires]
-        return [hold._replace(until=min(hold.until, self._crash_index(hold))) for hold in holds]
-
-    def _crash_index(self, hold: Hold) -> int:
-        return self._crashes.get(hold.acquire.process, PENDING)
+        return [
+            hold._replace(until=min(hold.until, self._crashes.get(hold.acquire.process, PENDING))) for hold in holds
+        ]
 
     def _two_holders(self, one: Hold, other: Hold) -> None:
         first, second = one.acquire, other.acquire
 
-        def describe() -> Description:
-            until = f"until its release {at(one.end.invoke.time)}" if one.end is not None else "and never released it"
-            text = (
-                f"process {first.process} held the lock{_with(first)} from {seconds(completed_ns(first))} {until}, "
-                f"and process {second.process} acquired it{_with(second)} {at(completed_ns(second))}"
-            )
-            return text, (first, second)
-
-        self._findings.add("two-holders", describe, key=self.key)
+        until = f"until its release {at(one.end.invoke.time)}" if one.end is not None else "and never released it"
+        text = (
+            f"process {first.process} held the lock{_with(first)} from {seconds(first.done_ns)} {until}, "
+            f"and process {second.process} acquired it{_with(second)} {at(second.done_ns)}"
+        )
+        self._findings.report("two-holders", text, first, second, key=self.key)
 
     def _report_not_held(self, hold: Hold, release: Operation) -> None:
-        def describe() -> Description:
-            text = (
-                f"process {hold.acquire.process} acquired the lock{_with(hold.acquire)} "
-                f"{at(completed_ns(hold.acquire))}, no other process released it, but its release was rejected "
-                f"{at(completed_ns(release))}: not held"
-            )
-            return text, (hold.acquire, release)
-
-        self._findings.add("holder-told-not-held", describe, key=self.key)
+        text = (
+            f"process {hold.acquire.process} acquired the lock{_with(hold.acquire)} "
+            f"{at(hold.acquire.done_ns)}, no other process released it, but its release was rejected "
+            f"{at(release.done_ns)}: not held"
+        )
+        self._findings.report("holder-told-not-held", text, hold.acquire, release, key=self.key)
 
     def check_tokens(self) -> None:
         self._check_given()
@@ -184,22 +177,19 @@ class _Lock:
 
     def _report_bad_release(self, op: Operation, before: Operation | None) -> None:
         def describe() -> Description:
-            text = f"process {op.process}'s release{_with(op)} was accepted {at(completed_ns(op))}, "
+            text = f"process {op.process}'s release{_with(op)} was accepted {at(op.done_ns)}, "
             if before is None:
                 return f"{text}without a matching acquire", (op,)
-            return f"{text}and it had been released already {at(completed_ns(before))}", (before, op)
+            return f"{text}and it had been released already {at(before.done_ns)}", (before, op)
 
         self._findings.add("released-without-holding" if before is None else "released-twice", describe, key=self.key)
 
     def _add(self, kind: str, one: Operation, other: Operation, what: str, how: str = "was issued") -> None:
-        def describe() -> Description:
-            text = (
-                f"the token {value(one.value)} {how} to process {one.process} {at(completed_ns(one))}, and process "
-                f"{other.process} {what} {at(completed_ns(other))}"
-            )
-            return text, (one, other)
-
-        self._findings.add(kind, describe, key=self.key, tokens=[one.value, other.value])
+        text = (
+            f"the token {value(one.value)} {how} to process {one.process} {at(one.done_ns)}, and process "
+            f"{other.process} {what} {at(other.done_ns)}"
+        )
+        self._findings.report(kind, text, one, other, key=self.key, tokens=[one.value, other.value])
 
 
 def _crash_indexes(operations: Iterable[Operation]) -> dict[int, int]:
@@ -223,7 +213,7 @@ def _hold(acquire: Operation, ends: Sequence[Operation]) -> Hold:
 def _overlap_ns(one: Hold, other: Hold) -> int:
     """Returns how long two holds overlapped before the first release, or 0 if neither was released."""
     ends = [hold.end.invoke.time for hold in (one, other) if hold.end is not None]
-    return max(0, min(ends) - completed_ns(other.acquire)) if ends else 0
+    return max(0, min(ends) - other.acquire.done_ns) if ends else 0
 
 
 def _greatest_before(operations: Sequence[Operation], others: Sequence[Operation]) -> list[tuple[Operation, Operation]]:

@@ -27,14 +27,13 @@ COMMON_LEVELS: Final = (
 """The isolation levels that invariants help to tell apart."""
 
 
-def completed_ns(op: Operation) -> int:
-    """Returns the completion time of an operation that has a completion."""
-    assert op.completion is not None
-    return op.completion.time
-
-
 def times(count: int) -> str:
     return {1: "once", 2: "twice"}.get(count, f"{count:,} times")
+
+
+def as_scalar(element: Any) -> Any:
+    """Returns a canonical value in a form that JSON can hold: a scalar as it is, and anything else as text."""
+    return element if isinstance(element, int | float | str | None) else str(element)
 
 
 def listing(values: Sequence[Any], most: int = 5) -> str:

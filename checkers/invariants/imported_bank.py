@@ -21,7 +21,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.bank import change_of
-from raftstorm.checkers.invariants.findings import MAX_LISTED, Description, Findings, completed_ns, listing
+from raftstorm.checkers.invariants.findings import MAX_LISTED, Findings, listing
 from raftstorm.checkers.invariants.subset_sum import Balances, Undecided, find_subset
 from raftstorm.checkers.operations.canonical_json import is_integer
 from raftstorm.checkers.operations.per_key import by_key
@@ -150,12 +150,9 @@ class _BankCheck:
         shown_by: Sequence[Operation] = (),
         more: Sequence[Operation] = (),
     ) -> None:
-        def describe() -> Description:
-            text = f"process {read.process} read {value(read.value)} {at(completed_ns(read))}: {problem}"
-            shown = [f", which process {op.process} had read {at(completed_ns(op))}" for op in shown_by]
-            return "".join([text, *shown]), (*shown_by, *more, read)
-
-        self._findings.add(kind, describe, key=self._key)
+        text = f"process {read.process} read {value(read.value)} {at(read.done_ns)}: {problem}"
+        shown = [f", which process {op.process} had read {at(op.done_ns)}" for op in shown_by]
+        self._findings.report(kind, "".join([text, *shown]), *shown_by, *more, read, key=self._key)
 
 
 def _explained(initial: Balances, balances: Balances, begun: Sequence[Operation]) -> bool | None:

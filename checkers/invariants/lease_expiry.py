@@ -23,7 +23,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -69,8 +69,8 @@ class LeaseExpiry:
                     observed += 1
                     first, last = streak.refusals[0], streak.refusals[-1]
                     # An indeterminate acquire or renewal may take effect at any later time, and start a new lease.
-                    leases = 1 + bisect_right(unknown, completed_ns(last))
-                    if last.invoke.time - completed_ns(first) > leases * self.limit_s * 1e9:
+                    leases = 1 + bisect_right(unknown, last.done_ns)
+                    if last.invoke.time - first.done_ns > leases * self.limit_s * 1e9:
                         self._report(findings, key, streak)
         result = findings.result(self.name, GUARANTEE, operations=observed, limit_s=self.limit_s)
         is_long_enough = any(period.end_ns - period.begin_ns > self.limit_s * 1e9 for period in periods)
@@ -83,18 +83,15 @@ class LeaseExpiry:
 
     def _report(self, findings: Findings, key: str | None, streak: _Streak) -> None:
         holder, first, last = streak.holder, streak.refusals[0], streak.refusals[-1]
-        lasted_s = round((last.invoke.time - completed_ns(holder)) / 1e9, 3)
+        lasted_s = round((last.invoke.time - holder.done_ns) / 1e9, 3)
         verb, token = ("renewed", holder.invoke.value) if holder.f == "renew" else ("acquired", holder.value)
 
-        def describe() -> Description:
-            text = (
-                f"process {holder.process} {verb} a lease of {self.ttl_s:g} s {at(completed_ns(holder))} with the "
-                f"token {value(token)}, and the lock was still held {lasted_s:.1f} s later, although "
-                f"{streak.period.leader} remained leader and responded to {len(streak.refusals)} acquires meanwhile"
-            )
-            return text, (holder, first, last)
-
-        findings.add("lease-expired-late", describe, key=key, token=token, lasted_s=lasted_s)
+        text = (
+            f"process {holder.process} {verb} a lease of {self.ttl_s:g} s {at(holder.done_ns)} with the "
+            f"token {value(token)}, and the lock was still held {lasted_s:.1f} s later, although "
+            f"{streak.period.leader} remained leader and responded to {len(streak.refusals)} acquires meanwhile"
+        )
+        findings.report("lease-expired-late", text, holder, first, last, key=key, token=token, lasted_s=lasted_s)
 
 
 def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:
@@ -103,10 +100,10 @@ def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Itera
     latest_grants = list(accumulate(grants, _completed_later))
     streak: _Streak | None = None
     for refusal in sorted(filter(_is_prompt_refusal, acquires), key=lambda op: op.invoke.time):
-        begin_ns, end_ns = refusal.invoke.time, completed_ns(refusal)
+        begin_ns, end_ns = refusal.invoke.time, refusal.done_ns
         count = bisect_right(requested_ns, end_ns)
         period = next((each for each in periods if each.begin_ns <= begin_ns and end_ns <= each.end_ns), None)
-        if not count or period is None or completed_ns(holder := latest_grants[count - 1]) > begin_ns:
+        if not count or period is None or (holder := latest_grants[count - 1]).done_ns > begin_ns:
             continue
         if streak and streak.holder is holder and streak.period is period and _follows(streak.refusals[-1], refusal):
             streak.refusals.append(refusal)
@@ -119,16 +116,16 @@ def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Itera
 
 
 def _completed_later(one: Operation, other: Operation) -> Operation:
-    return max(one, other, key=completed_ns)
+    return max(one, other, key=lambda op: op.done_ns)
 
 
 def _is_prompt_refusal(op: Operation) -> bool:
     refused = op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "held"
-    return refused and completed_ns(op) - op.invoke.time <= MAX_GAP_NS
+    return refused and op.done_ns - op.invoke.time <= MAX_GAP_NS
 
 
 def _follows(earlier: Operation, later: Operation) -> bool:
-    return later.invoke.time - completed_ns(earlier) <= MAX_GAP_NS
+    return later.invoke.time - earlier.done_ns <= MAX_GAP_NS
 
 
 def _disturbances(recording: Recording) -> list[FaultInterval]:

@@ -26,7 +26,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -73,24 +73,21 @@ class LeaseTimes:
         return findings.result(self.name, GUARANTEE, operations=changes, lasts_s=self.lasts_s, **counted)
 
     def _is_early(self, change: _Change, releases: Iterable[Operation]) -> bool:
-        had_ns = completed_ns(change.witness)
+        had_ns = change.witness.done_ns
         held_ns = had_ns - change.before.invoke.time
         return held_ns < self.lasts_s * 1e9 and all(release.invoke.time > had_ns for release in releases)
 
     def _report(self, findings: Findings, key: str | None, change: _Change) -> None:
         before, after, witness = change
 
-        def describe() -> Description:
-            text = (
-                f"process {before.process} asked for the lock {at(before.invoke.time)} and acquired it with the token "
-                f"{value(before.value)}, and by {seconds(completed_ns(witness))} process {after.process} "
-                "had it with "
-                f"the token {value(after.value)}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had released "
-                "it"
-            )
-            return text, (before, after, witness)
-
-        findings.add("lease-ended-early", describe, key=key, tokens=[before.value, after.value])
+        text = (
+            f"process {before.process} asked for the lock {at(before.invoke.time)} and acquired it with the token "
+            f"{value(before.value)}, and by {seconds(witness.done_ns)} process {after.process} "
+            "had it with "
+            f"the token {value(after.value)}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had released "
+            "it"
+        )
+        findings.report("lease-ended-early", text, before, after, witness, key=key, tokens=[before.value, after.value])
 
     def _report_renewal(
         self,
@@ -100,24 +97,21 @@ class LeaseTimes:
         witness: Operation,
         stalls: Sequence[FaultInterval],
     ) -> None:
-        token, ended_ns = renewal.invoke.value, completed_ns(witness)
+        token, ended_ns = renewal.invoke.value, witness.done_ns
 
-        def describe() -> Description:
-            outcome = f"process {witness.process} had the lock with the token {value(witness.value)}"
-            if witness.f == "renew":
-                outcome = "another renewal was refused as not held"
-            text = (
-                f"process {renewal.process} renewed its lease with the token {value(token)} {at(renewal.invoke.time)}, "
-                f"and by {seconds(ended_ns)} {outcome}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had "
-                "released it"
-            )
-            # A leader that wakes up with overdue timers is a different bug from one in an orderly change of leader.
-            since_ns = min(renewal.invoke.time, ended_ns) - self.lasts_s * 1e9
-            if any(stall.from_ns < ended_ns and stall.until_ns > since_ns for stall in stalls):
-                text += "; a server had just been paused or had a faulty disk"
-            return text, (renewal, witness)
-
-        findings.add("renewed-lease-ended-early", describe, key=key, token=token)
+        outcome = f"process {witness.process} had the lock with the token {value(witness.value)}"
+        if witness.f == "renew":
+            outcome = "another renewal was refused as not held"
+        text = (
+            f"process {renewal.process} renewed its lease with the token {value(token)} {at(renewal.invoke.time)}, "
+            f"and by {seconds(ended_ns)} {outcome}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had "
+            "released it"
+        )
+        # A leader that wakes up with overdue timers is a different bug from one in an orderly change of leader.
+        since_ns = min(renewal.invoke.time, ended_ns) - self.lasts_s * 1e9
+        if any(stall.from_ns < ended_ns and stall.until_ns > since_ns for stall in stalls):
+            text += "; a server had just been paused or had a faulty disk"
+        findings.report("renewed-lease-ended-early", text, renewal, witness, key=key, token=token)
 
 
 def _renewal_ends(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Operation]]:
@@ -135,11 +129,11 @@ def _renewal_ends(operations: Sequence[Operation]) -> Iterator[tuple[Operation, 
     for token, renewal in last.items():
         later = bisect_left(given, token + 1, key=lambda op: op.value)
         if witnesses := [*refused[token], *earliest[later : later + 1]]:
-            yield renewal, min(witnesses, key=completed_ns)
+            yield renewal, min(witnesses, key=lambda op: op.done_ns)
 
 
 def _completed_first(one: Operation, other: Operation) -> Operation:
-    return min(one, other, key=completed_ns)
+    return min(one, other, key=lambda op: op.done_ns)
 
 
 def _is_grant(op: Operation) -> bool:
@@ -155,7 +149,7 @@ def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
         if later is not None:
             yield from (_Change(before, *later) for before in holders)
         witnesses = holders if later is None else [*holders, later[1]]
-        later = holders[-1], min(witnesses, key=completed_ns)
+        later = holders[-1], min(witnesses, key=lambda op: op.done_ns)
 
 
 def _releases(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:

@@ -11,13 +11,13 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.canonical_json import canonical, canonical_list
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -80,15 +80,12 @@ def _compare(key: str | None, op: Operation, longest: Operation, order: list[Has
         return
     position = next(position for position, (one, other) in enumerate(zip(own, order, strict=False)) if one != other)
 
-    def describe() -> Description:
-        text = (
-            f"at position {position + 1}, process {op.process} read {value(op.value[position])} "
-            f"{at(completed_ns(op))}, and "
-            f"process {longest.process} read {value(longest.value[position])} {at(completed_ns(longest))}"
-        )
-        return text, (op, longest)
-
-    findings.add("orders-differ", describe, key=key)
+    text = (
+        f"at position {position + 1}, process {op.process} read {value(op.value[position])} "
+        f"{at(op.done_ns)}, and "
+        f"process {longest.process} read {value(longest.value[position])} {at(longest.done_ns)}"
+    )
+    findings.report("orders-differ", text, op, longest, key=key)
 
 
 def _check_times(
@@ -109,17 +106,10 @@ def _check_times(
 
 
 def _reordered(key: str | None, read: Operation, late: _Sent, early: _Sent, findings: Findings) -> None:
-    def describe() -> Description:
-        acknowledged = next(op for op in late.sends if op.outcome is EventType.OK and op.returned == late.known)
-        first = next(op for op in early.sends if op.invoked == early.first)
-        text = (
-            f"{_message(acknowledged)} was acknowledged {at(completed_ns(acknowledged))}, "
-            f"before {_message(first)} was sent {at(first.invoke.time)}, and yet comes after it"
-        )
-        return text, (acknowledged, first, read)
-
-    findings.add("reordered", describe, key=key)
-
-
-def _message(op: Operation) -> Any:
-    return value(op.invoke.value)
+    acknowledged = next(op for op in late.sends if op.outcome is EventType.OK and op.returned == late.known)
+    first = next(op for op in early.sends if op.invoked == early.first)
+    text = (
+        f"{value(acknowledged.invoke.value)} was acknowledged {at(acknowledged.done_ns)}, "
+        f"before {value(first.invoke.value)} was sent {at(first.invoke.time)}, and yet comes after it"
+    )
+    findings.report("reordered", text, acknowledged, first, read, key=key)

@@ -19,7 +19,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Description, Findings, as_scalar
 from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
 from raftstorm.checkers.invariants.snapshot_reads import Snapshot, SnapshotGraph, advanced_object
 from raftstorm.checkers.operations.canonical_json import canonical
@@ -86,7 +86,8 @@ def _levels(op: Operation, inserts: Inserts, repeated: set[Hashable], findings: 
             continue
         levels[name] = 0 if seen is None else 1
         if seen is not None and not _was_inserted(inserts.get(name), key, seen, op):
-            _invented(findings, op, key, seen)
+            read = f"process {op.process} read {value(seen)} from {value(key)} {at(op.done_ns)}"
+            findings.report("invented-value", f"{read}, which had not been inserted there", op, key=str(key))
             del levels[name]
     return levels
 
@@ -96,17 +97,6 @@ def _was_inserted(insert: Operation | None, key: Any, seen: Any, read: Operation
         return False
     name, wanted = canonical(key), canonical(seen)
     return any(f == "w" and canonical(at_key) == name and canonical(put) == wanted for f, at_key, put in insert.value)
-
-
-def _invented(findings: Findings, read: Operation, key: Any, seen: Any) -> None:
-    def describe() -> Description:
-        text = (
-            f"process {read.process} read {value(seen)} from {value(key)} {at(completed_ns(read))}, which had not "
-            "been inserted there"
-        )
-        return text, (read,)
-
-    findings.add("invented-value", describe, key=str(key))
 
 
 def _fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
@@ -122,8 +112,4 @@ def _fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
 def _before(one: Snapshot, other: Snapshot) -> str:
     name = advanced_object(one, other)
     assert isinstance(name, tuple)
-    return f"process {one.read.process} did not see {value(_plain(name[1]))}, and process {other.read.process} did"
-
-
-def _plain(key: Any) -> Any:
-    return key if isinstance(key, int | float | str | None) else str(key)
+    return f"process {one.read.process} did not see {value(as_scalar(name[1]))}, and process {other.read.process} did"

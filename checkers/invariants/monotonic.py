@@ -18,7 +18,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import READS, Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Description, Findings
 from raftstorm.checkers.invariants.read_write_transactions import qualified_key, transactions_of
 from raftstorm.checkers.invariants.snapshot_reads import Snapshot, SnapshotGraph, advanced_object
 from raftstorm.checkers.verdict import Result
@@ -96,7 +96,7 @@ def _before(one: Snapshot, other: Snapshot) -> str:
     first, second = one.read, other.read
     if name is None:
         return (
-            f"process {first.process}'s read returned {at(completed_ns(first))}, before process {second.process}'s "
+            f"process {first.process}'s read returned {at(first.done_ns)}, before process {second.process}'s "
             f"began {at(second.invoke.time)}"
         )
     lower, upper = _seen(one.levels, name), _seen(other.levels, name)

@@ -28,7 +28,7 @@ from raftstorm.checkers.coverage.stats import quantiles
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, times
+from raftstorm.checkers.invariants.findings import Description, Findings, as_scalar, times
 from raftstorm.checkers.invariants.set_observations import NEVER, NO_TIME, Numbers, SetObservations
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
@@ -139,7 +139,7 @@ class _Tally:
         worst: Numbers = np.argsort(-missing_ns, kind="stable")[:MAX_WORST]
         names = list(observations.numbers)
         self._worst += [
-            {"key": key, "element": _plain(names[number]), "stale_ms": round(int(missing_ns[number]) / 1e6, 3)}
+            {"key": key, "element": as_scalar(names[number]), "stale_ms": round(int(missing_ns[number]) / 1e6, 3)}
             for number in worst
             if outcomes.stale[number]
         ]
@@ -155,10 +155,6 @@ class _Tally:
             "lost_latency": quantiles(self._seen_ns) if self._seen_ns else None,
             "worst_stale": sorted(self._worst, key=lambda one: -one["stale_ms"])[:MAX_WORST],
         }
-
-
-def _plain(element: Any) -> Any:
-    return element if isinstance(element, int | float | str | None) else str(element)
 
 
 class _Reporter:
@@ -200,10 +196,10 @@ class _Reporter:
             reader = f"process {read.process}'s read, which began {at(read.invoke.time)}"
             return f"{_describe_evidence(known, element)}, and {reader}, {missed}", (known, read)
 
-        self._findings.add(kind, describe, key=self._key, element=_plain(element))
+        self._findings.add(kind, describe, key=self._key, element=as_scalar(element))
 
     def _report_resurrected(self, number: int) -> None:
-        element = _plain(self._names[number])
+        element = as_scalar(self._names[number])
 
         def describe() -> Description:
             read = self._read(int(self._observations.last_resurrected[number]))
@@ -223,9 +219,8 @@ class _Reporter:
             [(element, count)] = Counter(map(canonical, read.value)).most_common(1)
             if element not in reported:
                 reported.add(element)
-                text = (
-                    f"process {read.process}'s read {at(read.done_ns)} contains {value(_plain(element))} {times(count)}"
-                )
+                shown = value(as_scalar(element))
+                text = f"process {read.process}'s read {at(read.done_ns)} contains {shown} {times(count)}"
                 self._findings.report("duplicated", text, read, key=self._key)
 
     # Supporting operations are looked up only for the findings that are described.
@@ -252,7 +247,7 @@ class _Reporter:
 def _describe_evidence(known: Operation, element: Any) -> str:
     if known.f == "add":
         return f"process {known.process}'s add of {value(known.value)} was acknowledged {at(known.done_ns)}"
-    return f"process {known.process} saw {value(_plain(element))} {at(known.done_ns)}"
+    return f"process {known.process} saw {value(as_scalar(element))} {at(known.done_ns)}"
 
 
 def _shows_presence(op: Operation, element: Hashable) -> bool | None:

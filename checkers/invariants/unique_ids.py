@@ -10,7 +10,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.verdict import Result
 
@@ -27,9 +27,13 @@ class UniqueIds:
         findings = Findings()
         first: dict[tuple[str | None, Hashable], Operation] = {}
         for op in generated:
-            other = first.setdefault((op.key, canonical(op.value)), op)
-            if other is not op:
-                _report_duplicate(findings, other, op)
+            earlier = first.setdefault((op.key, canonical(op.value)), op)
+            if earlier is not op:
+                text = (
+                    f"process {earlier.process} received the id {value(earlier.value)} {at(earlier.done_ns)}, and "
+                    f"process {op.process} received it too {at(op.done_ns)}"
+                )
+                findings.report("duplicated-id", text, earlier, op, key=op.key, id=earlier.value)
         return findings.result(
             self.name,
             GUARANTEE,
@@ -40,17 +44,6 @@ class UniqueIds:
             different=len(first),
             range=_range([op.value for op in generated]),
         )
-
-
-def _report_duplicate(findings: Findings, one: Operation, other: Operation) -> None:
-    def describe() -> Description:
-        text = (
-            f"process {one.process} received the id {value(one.value)} {at(completed_ns(one))}, and process "
-            f"{other.process} received it too {at(completed_ns(other))}"
-        )
-        return text, (one, other)
-
-    findings.add("duplicated-id", describe, key=one.key, id=one.value)
 
 
 def _range(ids: list[Any]) -> list[int] | None:

@@ -32,7 +32,7 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.findings import Description, Findings, completed_ns
+from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -132,7 +132,7 @@ class _Feed:
 
     def _check_writes(self) -> None:
         """Checks that the indexes of writes respect real-time order."""
-        completed = [op for op in self._writes if op.outcome is EventType.OK and _index(op) is not None]
+        completed = [op for op in self._writes if op.outcome is EventType.OK and op.log_index is not None]
         for op in completed:
             self._index_of[op.invoked] = _at(op)
             self._acknowledged_at.setdefault(_at(op), op)
@@ -156,7 +156,7 @@ class _Feed:
                     self._add(
                         "false-compaction",
                         f"process {op.process}, watching {_start_text(op)} {_where(op)}, was refused index {last + 1} "
-                        f"{at(completed_ns(op))}, although only the indexes before {index} had been compacted",
+                        f"{at(op.done_ns)}, although only the indexes before {index} had been compacted",
                         op,
                     )
                 last = max(last, index - 1)
@@ -167,7 +167,7 @@ class _Feed:
                 self._add(
                     "told-twice" if again else "out-of-order",
                     f"process {op.process}, watching {_start_text(op)}, received {change} of index {index} "
-                    f"{at(completed_ns(op))}, after the event of index {last}",
+                    f"{at(op.done_ns)}, after the event of index {last}",
                     op,
                 )
             seen.add((index, change.key))
@@ -272,7 +272,7 @@ class _Feed:
             self._add(
                 kind,
                 f"process {op.process}, watching {_start_text(op)} {_where(op)}, received {_up_to(received)} "
-                f"{at(completed_ns(op))}, but not {what} at index {index}, as {_describe_source(missing.operation)} "
+                f"{at(op.done_ns)}, but not {what} at index {index}, as {_describe_source(missing.operation)} "
                 "shows" + (". That was the oldest index left by a compaction" if index in compacted else ""),
                 missing.operation,
                 op,
@@ -309,18 +309,11 @@ class _Feed:
         return write.invoked not in self._index_of or since < self._index_of[write.invoked] <= until
 
     def _add(self, kind: str, text: str, *operations: Operation) -> None:
-        def describe() -> Description:
-            return text, operations
-
-        self._findings.add(kind, describe, key=self._key)
-
-
-def _index(op: Operation) -> int | None:
-    return op.completion.log_index if op.completion is not None else None
+        self._findings.report(kind, text, *operations, key=self._key)
 
 
 def _at(op: Operation) -> int:
-    index = _index(op)
+    index = op.log_index
     assert index is not None
     return index
 
@@ -385,8 +378,8 @@ def _highest_before(writes: Sequence[Operation]) -> Iterator[tuple[Operation, Op
 
 def _describe_source(op: Operation) -> str:
     if op.f == "write":
-        return f"the response to process {op.process}'s write of it {at(completed_ns(op))}"
-    return f"what process {op.process} received {at(completed_ns(op))}"
+        return f"the response to process {op.process}'s write of it {at(op.done_ns)}"
+    return f"what process {op.process} received {at(op.done_ns)}"
 
 
 def _up_to(received: Collection[int]) -> str:

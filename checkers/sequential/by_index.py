@@ -68,7 +68,7 @@ def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> li
     ambiguous.
     """
     completed = [op for op in operations if op.outcome is EventType.OK]
-    known = [op for op in completed if _index(op) is not None]
+    known = [op for op in completed if op.log_index is not None]
     found = [*_shared_indexes(known), *_global_regressions(known), *_real_time_violations(known)]
     if replay and len(known) == len(completed):
         all_steps = steps(operations)
@@ -79,7 +79,7 @@ def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> li
 
 def _not_reported(name: str, recording: Recording) -> Result | None:
     completed = [op for op in recording.history.operations if op.outcome is EventType.OK]
-    unindexed = sum(_index(op) is None for op in completed)
+    unindexed = sum(op.log_index is None for op in completed)
     if not unindexed:
         return None
     nothing = f"nothing was replayed: {unindexed:,} of {len(completed):,} responses report no log index"
@@ -93,7 +93,7 @@ def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
     refused = list(false_mismatches(operations))
     unclear = Verdict.INVALID if refused else Verdict.UNKNOWN
     result = Result(checker=name, verdict=unclear, anomalies=refused, operations=len(completed))
-    unindexed = [op for op in completed if _index(op) is None]
+    unindexed = [op for op in completed if op.log_index is None]
     if unindexed:
         result.reason = f"{len(unindexed)} ok operations report no log index, the first at event {unindexed[0].invoked}"
         return result
@@ -124,12 +124,8 @@ def _repeated_unknown(all_steps: Sequence[Step]) -> Step | None:
     return None
 
 
-def _index(op: Operation) -> int | None:
-    return op.completion.log_index if op.completion is not None else None
-
-
 def _required_index(op: Operation) -> int:
-    index = _index(op)
+    index = op.log_index
     assert index is not None
     return index
 
