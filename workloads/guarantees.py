@@ -57,14 +57,18 @@ def apply_read_override(checkers: Sequence[Checker], check_as: str | None) -> Se
 
 
 @dataclass(frozen=True)
-class StrongReads:
-    """Wraps a checker and hides the reads that do not claim to be linearizable, except those of a converged state."""
+class CheckerWrapper:
+    """The base of checkers that change the history, and then run another checker under its name."""
 
     checker: Checker
 
     @property
     def name(self) -> str:
         return self.checker.name
+
+
+class StrongReads(CheckerWrapper):
+    """Hides the reads that do not claim to be linearizable, except those of a converged state."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         events = recording.history.events
@@ -74,15 +78,8 @@ class StrongReads:
         return self.checker.check(replace(recording, history=replace(recording.history, events=events)), budget)
 
 
-@dataclass(frozen=True)
-class WithoutReads:
-    """Wraps a checker and hides all reads. A failed compare-and-set stays, since it goes through the log."""
-
-    checker: Checker
-
-    @property
-    def name(self) -> str:
-        return self.checker.name
+class WithoutReads(CheckerWrapper):
+    """Hides all reads. A failed compare-and-set stays, since it goes through the log."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         return self.checker.check(replace(recording, history=without_reads(recording.history)), budget)

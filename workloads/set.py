@@ -7,7 +7,7 @@ adds are repeated, as its real clients would: after an unknown outcome, and some
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from typing import Final
 
 import msgspec
@@ -25,7 +25,7 @@ from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Sou
 from raftstorm.harness.plugins.session import Sets
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.workloads.guarantees import EVENTUAL, StrongReads
+from raftstorm.workloads.guarantees import EVENTUAL, CheckerWrapper, StrongReads
 from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, half_read, mode_of, only_converges, read_by_all
 
 REMOVE_SHARE: Final = 0.15
@@ -84,15 +84,8 @@ async def call(session: Sets, invocation: Invocation, min_index: int) -> Respons
     return await session.set_read(invocation.key, mode=invocation.read, min_index=min_index)
 
 
-@dataclass(frozen=True)
-class WithoutDuplicates:
-    """Wraps a checker and shows it each element of a read once."""
-
-    checker: Checker
-
-    @property
-    def name(self) -> str:
-        return self.checker.name
+class WithoutDuplicates(CheckerWrapper):
+    """Shows a checker each element of a read only once."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         history = replace(recording.history, events=[*map(_deduplicate, recording.history.events)])
