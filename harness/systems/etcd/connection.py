@@ -30,44 +30,26 @@ def decode(body: bytes) -> Any:
         raise Indefinite(MALFORMED) from None
 
 
-class EtcdConnection:
-    def __init__(self, http: HttpConnection) -> None:
-        self._http = http
-
-    @property
-    def alive(self) -> bool:
-        return self._http.alive
-
-    def send(self, path: str, request: Mapping[str, Any] | None) -> None:
-        """Sends a request. Raises Disconnected only if nothing was sent."""
-        if request is None:
-            self._http.send("GET", path)
-        else:
-            self._http.send("POST", path, msgspec.json.encode(request))
-
-    async def receive(self) -> Message:
-        """Returns the response to the last request. Raises Disconnected, Definite or Indefinite."""
-        reply = await self._http.receive()
-        response = decode(reply.body)
-        if reply.status != OK:
-            raise classify_error(response)
-        if not isinstance(response, dict):
-            raise Indefinite(MALFORMED)
-        return response
-
-    async def receive_status(self) -> int:
-        """Returns the HTTP status of a streaming response. Raises Disconnected."""
-        return await self._http.receive_status()
-
-    async def receive_part(self) -> bytes:
-        """Returns the next chunk of a streaming response. Raises Disconnected."""
-        return await self._http.receive_part()
-
-    def close(self) -> None:
-        self._http.close()
+def send_request(connection: HttpConnection, path: str, request: Mapping[str, Any] | None) -> None:
+    """POSTs a request, or GETs the path if it is None. Raises Disconnected only if nothing was sent."""
+    if request is None:
+        connection.send("GET", path)
+    else:
+        connection.send("POST", path, msgspec.json.encode(request))
 
 
-async def dial(world: World, host: str, port: int, *, timeout_s: float) -> EtcdConnection:
+async def receive_response(connection: HttpConnection) -> Message:
+    """Returns the response to the last request. Raises Disconnected, Definite or Indefinite."""
+    reply = await connection.receive()
+    response = decode(reply.body)
+    if reply.status != OK:
+        raise classify_error(response)
+    if not isinstance(response, dict):
+        raise Indefinite(MALFORMED)
+    return response
+
+
+async def dial(world: World, host: str, port: int, *, timeout_s: float) -> HttpConnection:
     """Connects and verifies that the server is etcd. Raises Unreachable. `timeout_s` limits only the TCP handshake."""
     http = await connect_http(world, host, port, timeout_s=timeout_s)
     with handshake(http, Indefinite):
@@ -76,4 +58,4 @@ async def dial(world: World, host: str, port: int, *, timeout_s: float) -> EtcdC
         body = decode(reply.body)
         if reply.status != OK or not isinstance(body, dict) or "etcdserver" not in body:
             raise Unreachable(f"the server at {host}:{port} is not etcd: {body!r}")
-    return EtcdConnection(http)
+    return http

@@ -10,10 +10,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.systems.etcd.connection import EtcdConnection, dial
+from raftstorm.harness.systems.etcd.connection import dial, receive_response, send_request
 from raftstorm.harness.systems.etcd.wire import Message
 from raftstorm.harness.systems.request_guard import RequestGuard, failure_reason
 from raftstorm.harness.world import Disconnected, World
+from raftstorm.harness.world.http import HttpConnection
 from raftstorm.harness.world.sync import Lock
 
 
@@ -38,7 +39,7 @@ class Requester:
         self._world = world
         self._node = node
         self._timeout_s = timeout_s
-        self._connection: EtcdConnection | None = None
+        self._connection: HttpConnection | None = None
         self._lock = Lock(world)
         self._guard = RequestGuard(world, self.close, _reason)
 
@@ -59,18 +60,18 @@ class Requester:
     async def _exchange(self, path: str, request: Mapping[str, Any] | None) -> Message:
         connection = await self._send(path, request)
         self._guard.sent = True
-        return await connection.receive()
+        return await receive_response(connection)
 
-    async def _send(self, path: str, request: Mapping[str, Any] | None) -> EtcdConnection:
+    async def _send(self, path: str, request: Mapping[str, Any] | None) -> HttpConnection:
         """Sends a request over the open connection, or reconnects first if the connection is known to be broken."""
         if self._connection is not None and self._connection.alive:
             try:
-                self._connection.send(path, request)
+                send_request(self._connection, path, request)
                 return self._connection
             except Disconnected:
                 self.close()
         self._connection = await dial(self._world, self._node.host, self._node.port, timeout_s=self._timeout_s)
-        self._connection.send(path, request)
+        send_request(self._connection, path, request)
         return self._connection
 
 

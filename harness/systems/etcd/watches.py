@@ -13,11 +13,12 @@ from typing import Any, Final
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, Response
 from raftstorm.harness.systems.etcd import wire
-from raftstorm.harness.systems.etcd.connection import OK, EtcdConnection, decode, dial
+from raftstorm.harness.systems.etcd.connection import OK, decode, dial, send_request
 from raftstorm.harness.systems.etcd.errors import MALFORMED, NO_HELLO, NOT_CAUGHT_UP, REFUSED, classify_error
 from raftstorm.harness.systems.etcd.key_operations import PUT, RANGE
 from raftstorm.harness.systems.etcd.requester import SessionBase
 from raftstorm.harness.world import Disconnected, Unreachable, World
+from raftstorm.harness.world.http import HttpConnection
 
 WATCH: Final = "/v3/watch"
 LINGER_S: Final = 0.05
@@ -36,7 +37,7 @@ WatchEvent = tuple[int, str | None, Any]
 class WatchStream:
     """An open watch. `last` is the revision of the last event returned, or the one the watch started after."""
 
-    def __init__(self, connection: EtcdConnection, after: int) -> None:
+    def __init__(self, connection: HttpConnection, after: int) -> None:
         self.last = after
         self.compacted = False
         self._connection = connection
@@ -161,7 +162,7 @@ class Watches(SessionBase):
         try:
             # A revision of 0 would mean: from now on.
             create = {**wire.prefix(prefix), "start_revision": str(after + 1)}
-            connection.send(WATCH, {"create_request": create})
+            send_request(connection, WATCH, {"create_request": create})
             if await connection.receive_status() != OK:
                 raise Definite(REFUSED)
             return WatchStream(connection, after)

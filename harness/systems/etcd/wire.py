@@ -9,7 +9,7 @@ from __future__ import annotations
 from base64 import b64decode, b64encode
 from binascii import Error as NotBase64
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import msgspec
 
@@ -17,6 +17,7 @@ from raftstorm.harness.plugins.system import Indefinite
 from raftstorm.harness.systems.etcd.errors import MALFORMED
 
 Message = dict[str, Any]
+T = TypeVar("T")
 
 
 def key(text: str) -> str:
@@ -58,30 +59,24 @@ def integer(message: Mapping[str, Any], name: str) -> int:
 
 
 def text(message: Mapping[str, Any], name: str) -> str:
-    field = message.get(name)
-    if not isinstance(field, str):
-        raise Indefinite(MALFORMED)
-    return field
+    return _of_type(str, message.get(name))
 
 
 def submessage(message: Mapping[str, Any], name: str) -> Message:
-    field = message.get(name)
-    if not isinstance(field, dict):
-        raise Indefinite(MALFORMED)
-    return field
+    return _of_type(dict, message.get(name))
 
 
 def messages(message: Mapping[str, Any], name: str) -> list[Message]:
-    field = message.get(name, [])
-    if not isinstance(field, list) or not all(isinstance(item, dict) for item in field):
-        raise Indefinite(MALFORMED)
-    return field
+    return [_of_type(dict, item) for item in _of_type(list, message.get(name, []))]
 
 
 def succeeded(response: Mapping[str, Any]) -> bool:
     """Returns True if a transaction's comparisons held."""
-    field = response.get("succeeded", False)
-    if not isinstance(field, bool):
+    return _of_type(bool, response.get("succeeded", False))
+
+
+def _of_type(expected: type[T], field: object) -> T:
+    if not isinstance(field, expected):
         raise Indefinite(MALFORMED)
     return field
 
