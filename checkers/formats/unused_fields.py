@@ -149,9 +149,7 @@ class UnusedFields(Choices):
         seen = self._group_sizes(name, (argument in returned for argument in self.arguments))
         suspects = self._suspects(name, sizes, seen)
         for text in texts:
-            updates = [group for group in suspects if group.text == text and group.f not in RETURNING]
-            # Updates whose values reads keep returning have had an effect, unless the field says otherwise outright.
-            failed = [group for group in updates if seen[group] < MIN_EVIDENCE or likely_meaning(text) == "fail"]
+            failed = [group for group in suspects if group.text == text and _may_have_had_no_effect(group, seen)]
             if failed and likely_meaning(text) != "info":
                 meaning = f"{text or 'its absence'} marks operations without effect"
                 yield Option(_marks(name, "fail", failed), meaning, lenient=not doubts_outcomes)
@@ -369,6 +367,11 @@ class UnusedFields(Choices):
             processes = self.table.values(self.mapping.fields.get("process"))
             if alternates((processes[row] for row in order), (self.invocations[row] for row in order)):
                 yield Option((f"time={name}",), "it is the time")
+
+
+def _may_have_had_no_effect(group: Group, seen: Counter[Group]) -> bool:
+    """Returns True for updates whose values reads seldom returned, or whose field says outright that they failed."""
+    return group.f not in RETURNING and (seen[group] < MIN_EVIDENCE or likely_meaning(group.text) == "fail")
 
 
 def _names_operation(group: Group) -> bool:
