@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import pickle
 from typing import Any
 
@@ -12,7 +13,7 @@ from raftstorm.checkers import library
 from raftstorm.checkers.checker import Budget, ModelMismatch
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History, HistoryError
-from raftstorm.checkers.library import MODELS, BadInitial, UnknownModel, check
+from raftstorm.checkers.library import MODELS, BadInitial, UnknownModel, check, check_bytes
 from raftstorm.checkers.models import MODELS as OBJECTS
 from raftstorm.checkers.verdict import Verdict
 
@@ -133,3 +134,15 @@ def test_reads_are_checked_by_mode(mode: str | None, verdict: str) -> None:
 def test_not_of_model_pickles() -> None:
     error = pickle.loads(pickle.dumps(ModelMismatch(3, "why")))
     assert (error.event, error.reason, str(error)) == (3, "why", "event 3: why")
+
+
+def test_a_timeout_recorded_as_a_word_is_accepted_among_batches():
+    rows = [
+        *[(0, type_, "enqueue", element) for element in (1, 2) for type_ in ("invoke", "ok")],
+        (1, "invoke", "dequeue", None),
+        (1, "ok", "dequeue", [1, 2]),
+        (2, "invoke", "dequeue", None),
+        (2, "info", "dequeue", "timeout"),
+    ]
+    lines = [json.dumps(dict(zip(("process", "type", "f", "value"), row, strict=True))) for row in rows]
+    assert check_bytes("\n".join(lines).encode(), "total-queue").verdict is Verdict.VALID
