@@ -34,7 +34,7 @@ from raftstorm.harness.world import World
 from raftstorm.workloads.guarantees import SEQUENTIAL
 
 BACK_OFF_S: Final = 0.1
-"""How long to wait after a definite failure before reporting it."""
+"""How long a client waits after an error. The clients of a dead node would otherwise use up the whole rate."""
 
 Call = Callable[[Any, Invocation, int], Awaitable[Response]]
 """Performs an invocation on a session. The integer is the minimum log index for sequential reads."""
@@ -134,11 +134,14 @@ class SessionClient:
             return self._completion(EventType.FAIL, node, min_index, text, BACK_OFF_S)
         except Definite as error:
             self._search.failed(node, kind, self._world.now())
-            # Without a back-off, clients of a dead node would fail so fast that they use up the whole rate.
             return self._completion(EventType.FAIL, node, min_index, str(error), BACK_OFF_S)
         except Indefinite as error:
             self._search.failed(node, kind, self._world.now())
-            completion = self._completion(EventType.FAIL if read_only else EventType.INFO, node, min_index, str(error))
+            # A published port accepts connections for a dead server, so an indefinite error can come at once too.
+            # Stored simulations were recorded without this back-off.
+            back_off_s = 0 if getattr(self._system, "simulated", False) else BACK_OFF_S
+            outcome = EventType.FAIL if read_only else EventType.INFO
+            completion = self._completion(outcome, node, min_index, str(error), back_off_s)
             if isinstance(error, Unacknowledged):
                 return msgspec.structs.replace(completion, value=error.element)
             return completion

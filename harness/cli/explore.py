@@ -24,6 +24,7 @@ from raftstorm.harness.cli.run_options import RunCommand, given_options, run_opt
 from raftstorm.harness.cli.search_session import RealSession, Session, SimulatedSession
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, local_executor
+from raftstorm.harness.execution.batch.machine_load import CLUSTERS_PER_CPU
 from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.space import read_space
@@ -184,7 +185,7 @@ def _real_session(
     backend = type(space.plan.backend)
     if cluster := connect_workers(workers):
         cluster.check_backend(backend, "This search")
-    capacity = 2 * (jobs or available_cpus())  # each cluster's run may still be checked while the next one starts
+    capacity = 2 * (jobs or CLUSTERS_PER_CPU * available_cpus())  # a run is checked while the next one starts
     if not backend.runs_on_workers:  # it has one set of hosts
         if jobs != 1:
             _reject({"jobs": jobs}, f"the {backend.name} backend, whose hosts serve one run at a time")

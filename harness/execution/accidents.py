@@ -17,8 +17,8 @@ from raftstorm.harness.shell.client_faults import has_lost_forwarder
 from raftstorm.harness.shell.disk_faults import STATUS, describe_unsupported_calls, request_disk
 from raftstorm.harness.shell.execution import FaultError
 
-INTERVAL_NS: Final = 2_000_000_000
-PROBE_INTERVAL_NS: Final = 5_000_000_000
+INTERVAL_NS: Final = 10_000_000_000
+"""A check starts a program on every node, and makes several requests to the engine."""
 HUNG_AFTER_S: Final = 25.0
 """It is below the timeout of a request to the disk, which would not tell a hang from a broken connection."""
 _NOT_SUPPORTED: Final = re.compile(r"not supported|unsupported|ENOTSUP|EOPNOTSUPP", re.IGNORECASE)
@@ -31,28 +31,25 @@ class AccidentDetector:
         self._cluster = cluster
         self._now = now
         self._faulty_disks = faulty_disks
-        self._intact_ns = self._probed_ns = now()
+        self._intact_ns = now()
         self.accident: Accident | None = None
 
     async def poll(self) -> None:
         if self._now() > self._intact_ns + INTERVAL_NS:
-            await self.check(probe=self._now() > self._probed_ns + PROBE_INTERVAL_NS)
+            await self.check()
 
-    async def check(self, *, probe: bool = True) -> None:
-        """With `probe`, it also runs a command on each node that has helpers."""
+    async def check(self) -> None:
         if self.accident is not None:
             return
-        began_ns, intact_ns = self._now(), self._intact_ns
+        began_ns = self._now()
         try:
             if isinstance(self._cluster, HasHelpers):
                 await self._cluster.check_helpers()
-            if probe:
-                intact_ns, self._probed_ns = self._probed_ns, began_ns
-                failures = await asyncio.gather(*map(self._probe, self._cluster.nodes))
-                if failure := next(filter(None, failures), None):
+            for failure in await asyncio.gather(*map(self._probe, self._cluster.nodes)):
+                if failure is not None:
                     raise failure
         except HelperFailed as error:
-            self.accident = Accident(intact_ns, error.disk_of)
+            self.accident = Accident(self._intact_ns, error.disk_of)
             raise
         self._intact_ns = began_ns
 

@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import io
+import marshal
 from functools import cache
+from importlib.util import MAGIC_NUMBER
 from pathlib import Path
 from typing import Final
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 _HERE: Final = Path(__file__).parent
 _FOLDER: Final = "raftstorm/harness/on_nodes"
+_UNCHECKED_HASH: Final = b"\x01" + bytes(11)
+"""The rest of the header of a .pyc file that is not compared with its source (PEP 552)."""
 _MAIN: Final = "import runpy\nrunpy.run_module('raftstorm.harness.on_nodes.{name}', run_name='__main__')\n"
 
 
@@ -24,4 +28,11 @@ def archive(name: str) -> bytes:
     with ZipFile(packed, "w", ZIP_DEFLATED) as zipped:
         for path, text in sorted(files.items()):
             zipped.writestr(ZipInfo(path), text, ZIP_DEFLATED)
+            if path.startswith(f"{_FOLDER}/{name}/"):
+                zipped.writestr(ZipInfo(f"{path}c"), _bytecode(path, text), ZIP_DEFLATED)
     return packed.getvalue()
+
+
+def _bytecode(path: str, text: str) -> bytes:
+    """Compiling would take most of a short program's time. A node with another Python version uses the source."""
+    return MAGIC_NUMBER + _UNCHECKED_HASH + marshal.dumps(compile(text, path, "exec", dont_inherit=True))

@@ -154,3 +154,10 @@ def test_only_sequential_reads_send_the_index() -> None:
     completions = invoke(system, *(Invocation(f="read", key="k", read=mode) for mode in modes))
     assert [call[3] for call in system.calls if call[0] == "read"] == [0, 0, 0, 0, 12]
     assert [completion.min_index for completion in completions] == [0, None, None, None, 12]
+
+
+@pytest.mark.parametrize(("simulated", "back_off_s"), [(False, 0.1), (True, 0)])
+def test_an_indefinite_error_is_followed_by_a_back_off_except_in_the_simulator(simulated, back_off_s):
+    system = Fixed(Indefinite("the connection was closed"))
+    system.simulated = simulated
+    assert [completion.back_off_s for completion in invoke(system, WRITE, READ)] == [back_off_s] * 2

@@ -14,6 +14,7 @@ import msgspec
 from raftstorm.harness.backends.compose.project import Project, read_project
 from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology, pin_selection
 from raftstorm.harness.backends.docker.backend import DockerBackend
+from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.plugins.backend import DISK_CAPABILITIES, Cleanup, Cluster, ClusterSpec, Limitation, Row
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
@@ -124,7 +125,8 @@ class ComposeBackend(DockerBackend):
         from raftstorm.harness.backends.docker.shared_fuse_mounts import propagation_problem
 
         with closing(connect()) as client:
-            return propagation_problem(client, self.options["image"] or ensure(_announce_build, client))
+            image = self.options["image"] or ensure(_announce_build, client)
+            return once_per_search("propagation", lambda: propagation_problem(client, image))
 
     def _prepare_holders(self, spec: ClusterSpec, note: Callable[[str], None]) -> str:
         image = self._prepare_engine(spec, (), note)

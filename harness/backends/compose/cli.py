@@ -16,6 +16,7 @@ from typing import Any, Final
 import yaml
 
 from raftstorm.harness.backends.docker.engine_address import find_engine
+from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.errors import BadInput, CannotRun, StartFailed
 from raftstorm.results.storage.masking import known_secrets, mask
 
@@ -65,15 +66,9 @@ def resolve(
         if "'environment' does not match" not in str(error):
             raise
         config, stderr = _config(command, path, variables, _for_compose_1(file), further)
-    definitions = [each for key in ("secrets", "configs") for each in (config.get(key) or {}).values() if each]
-    for definition in definitions:
-        if _VARIABLE_KEY in definition:
-            definition["environment"] = definition.pop(_VARIABLE_KEY)
     dotenv = _DOTENV_NAME.findall(_read_text(file.with_name(".env")))
     variables = {**os.environ, **_read_variables(command, path, dotenv), **variables}
-    for definition in definitions:
-        if definition.get("environment") in variables:
-            definition["content"] = variables[definition["environment"]]
+    _fill_in_content(config, variables)
     _register_secrets(config, variables, " ".join(f"{each} {_read_text(each)}" for each in (file, *further)))
     _attach_base_builds(config.get("services") or {})
     active = set(variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
@@ -83,6 +78,16 @@ def resolve(
         if not service.get("profiles") or active & {"*", *service["profiles"]}
     }
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
+
+
+def _fill_in_content(config: Mapping[str, Any], variables: Mapping[str, str]) -> None:
+    """Gives each secret or config that comes from a variable its value."""
+    for section in ("secrets", "configs"):
+        for definition in filter(None, (config.get(section) or {}).values()):
+            if _VARIABLE_KEY in definition:  # `_for_compose_1` has renamed it
+                definition["environment"] = definition.pop(_VARIABLE_KEY)
+            if definition.get("environment") in variables:
+                definition["content"] = variables[definition["environment"]]
 
 
 def _check_file(path: str) -> None:
@@ -96,10 +101,10 @@ def _check_file(path: str) -> None:
 def _attach_base_builds(services: Mapping[str, Any]) -> None:
     """Gives each build those that it names as `service:NAME`, since such a service is often never started."""
     builds = {name: each["build"] for name, each in services.items() if isinstance(each.get("build"), dict)}
-    needed = {name: {base: {"build": dict(builds[base])} for base in _bases(name, builds)} for name in builds}
-    for name, bases in needed.items():
-        if bases:
-            builds[name][_BASES_KEY] = bases
+    originals = {name: dict(section) for name, section in builds.items()}
+    for name, section in builds.items():
+        if bases := _bases(name, originals):
+            section[_BASES_KEY] = {base: {"build": originals[base]} for base in bases}
 
 
 def _bases(name: str, builds: Mapping[str, Any]) -> list[str]:
@@ -130,8 +135,9 @@ def _config(
     """Returns the output and warnings of `compose config` for a file, or for a text in its place. Raises BadInput."""
     file = Path(path).absolute()
     source, directory = (str(file), None) if text is None else ("-", file.parent)
-    try:
-        result = subprocess.run(
+
+    def run_compose() -> subprocess.CompletedProcess[bytes]:
+        return subprocess.run(
             [*command, "-f", source, *(f"--file={each}" for each in overrides), "config"],
             cwd=directory,
             env={**os.environ, **variables},
@@ -139,6 +145,9 @@ def _config(
             capture_output=True,
             timeout=CONFIG_TIMEOUT_S,
         )
+
+    try:
+        result = once_per_search(("config", file, variables, text, overrides), run_compose)
     except subprocess.TimeoutExpired as error:
         raise BadInput(f"Compose did not resolve {path} within {CONFIG_TIMEOUT_S:g} s.") from error
     stderr = result.stderr.decode(errors="replace").strip()
@@ -153,9 +162,11 @@ def _for_compose_1(file: Path) -> str | None:
     """Returns the file's text with the `environment` of its secrets renamed, since Compose 1 lacks that key."""
     with suppress(yaml.YAMLError, AttributeError, TypeError, ValueError, RecursionError):  # Compose explains the error
         root: Any = yaml.compose(_read_text(file), yaml.SafeLoader)
-        secrets = [secret for key, section in root.value if key.value == "secrets" for _, secret in section.value]
-        for key in [key for secret in secrets for key, _ in secret.value if key.value == "environment"]:
-            key.value = _VARIABLE_KEY
+        sections = {key.value: section for key, section in root.value}
+        for _, secret in sections["secrets"].value if "secrets" in sections else ():
+            for key, _ in secret.value:
+                if key.value == "environment":
+                    key.value = _VARIABLE_KEY
         return str(yaml.serialize(root))
     return None
 

@@ -16,6 +16,7 @@ from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.docker.engine import connect
 from raftstorm.harness.backends.docker.image.base import pull
 from raftstorm.harness.backends.docker.image.platforms import find_image
+from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.errors import CannotRun
 
 BUILD_REPOSITORY: Final = "raftstorm/compose"
@@ -42,7 +43,7 @@ def prepare_upgrade(project: Project, tag: str, nodes: Sequence[str], progress: 
 def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[str, Image]:
     """Returns each service's image.
 
-    Builds always run, from cache, so a test never uses stale code. Raises CannotRun."""
+    Every run or search builds again, from cache, so that it never tests stale code. Raises CannotRun."""
     tags = _build(project, progress)
     built = {project.services[name].image: tag for name, tag in tags.items()}
     images: dict[str, Image] = {}
@@ -84,7 +85,8 @@ def _build(project: Project, progress: Callable[[str], object]) -> dict[str, str
     if specs:
         builder = {spec["image"]: name for name, spec in reversed(specs.items())}
         secrets = {key: value for name in specs for key, value in project.services[name].build_secrets.items()}
-        cli.build({name: specs[name] for name in sorted(builder.values())}, progress, secrets)
+        builds = {name: specs[name] for name in sorted(builder.values())}
+        once_per_search(("build", builds), lambda: cli.build(builds, progress, secrets))
     return {name: spec["image"] for name, spec in specs.items()}
 
 

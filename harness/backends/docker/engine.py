@@ -51,7 +51,10 @@ def connect() -> docker.DockerClient:
 def _client(engine: EngineAddress) -> docker.DockerClient:
     tls = _tls_of(engine)
     if not tls:
-        return _create_client("auto", engine)
+        client = _create_client("auto", engine)
+        # Searching the environment for proxies would take half of each request's time, and a socket has none.
+        client.api.trust_env = not engine.url.startswith("unix://")
+        return client
     # REQUESTS_CA_BUNDLE would override the engine's CA. That can be disabled only on an existing client, but
     # version="auto" already sends a request from the constructor.
     with closing(_ignore_environment(_create_client(_ANY_VERSION, engine, tls), engine)) as first:

@@ -8,6 +8,8 @@ from __future__ import annotations
 
 import os
 import time
+from collections import Counter, defaultdict
+from collections.abc import Iterable
 from math import floor
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -18,9 +20,15 @@ MAX_UTILIZATION: Final = 0.75
 """The rest is left for bursts, such as an election or the start of a cluster."""
 SEARCH_UTILIZATION: Final = 0.95
 """A search adapts its timeouts to the machine, and gains more from another cluster than it loses by slower ones."""
-SUFFICIENT_SHARE: Final = 0.6
-"""A search starts another cluster if this share of its CPU is free. Clients slow down with their servers."""
+SUFFICIENT_SHARE: Final = 0.45
+"""A search starts another cluster if this share of what one cluster needs is free. The others then slow down a bit."""
 MIN_CPUS_PER_RUN: Final = 0.1
+CLUSTERS_PER_CPU: Final = 3
+"""The most that a search runs unless --jobs is given."""
+MIN_MEASURED_S: Final = 300.0
+"""The rate of episodes with some number of clusters counts once the runs that measured it add up to this time."""
+CLEARLY_MORE: Final = 1.2
+"""Episodes differ in length, so two rates may differ by this factor by chance."""
 
 
 class CpuUse(NamedTuple):
@@ -39,26 +47,58 @@ class CpuMeter:
     def __init__(self) -> None:
         self._started_s, self._busy_s = time.monotonic(), _busy_cpu_s()
 
+    @property
+    def elapsed_s(self) -> float:
+        return time.monotonic() - self._started_s
+
     def read(self) -> CpuUse:
         load, busy_s = os.getloadavg()[0], _busy_cpu_s()
         if busy_s is None or self._busy_s is None:
             return CpuUse(available_cpus(), load, load)
-        return CpuUse(available_cpus(), (busy_s - self._busy_s) / (time.monotonic() - self._started_s), load)
+        return CpuUse(available_cpus(), (busy_s - self._busy_s) / self.elapsed_s, load)
 
 
 def affordable_jobs(use: CpuUse, running: float, cap: int | None = None, *, searching: bool = False) -> int:
     """Returns how many runs a machine should execute at once, given its `use` while it executed `running` of them.
 
-    That may be an average. The result is at least one, and at most doubles, because the next runs may be heavier."""
+    That may be an average. The result is at least one. It at most doubles, because the next runs may be heavier. A
+    search may grow faster, because its first run is among its heaviest."""
     cpus_per_run = max(use.busy / running, MIN_CPUS_PER_RUN)
-    if searching:  # the load average also counts the servers that wait for a slow disk
+    if searching:
+        # This ignores the load average, because that also counts the servers that wait for a slow disk.
         spare_cpus = SEARCH_UTILIZATION * use.available - use.busy
-        if spare_cpus > 0:
+        if spare_cpus > 0:  # so that `floor` below rounds up from SUFFICIENT_SHARE
             spare_cpus += (1 - SUFFICIENT_SHARE) * cpus_per_run
     else:
         spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
-    jobs = floor(min(running + spare_cpus / cpus_per_run, 2 * running))
+    max_growth = 4 if searching else 2
+    jobs = floor(min(running + spare_cpus / cpus_per_run, max_growth * running))
     return max(1, min(jobs, cap or jobs))
+
+
+class RunThroughput(NamedTuple):
+    """A run of a search, in which `episodes` took effect while `clusters` were running."""
+
+    clusters: int
+    episodes: int
+    seconds: float
+
+
+def productive_jobs(affordable: int, runs: Iterable[RunThroughput]) -> int:
+    """Returns `affordable`, unless fewer clusters have completed clearly more episodes per minute.
+
+    That happens when the servers starve of something other than CPU time, such as a shared disk."""
+    episodes: Counter[int] = Counter()
+    seconds: defaultdict[int, float] = defaultdict(float)
+    for run in runs:
+        episodes[run.clusters] += run.episodes
+        seconds[run.clusters] += run.seconds
+    measured = [clusters for clusters in seconds if clusters <= affordable and seconds[clusters] >= MIN_MEASURED_S]
+    if not measured:
+        return affordable
+    rates = {clusters: clusters * episodes[clusters] / seconds[clusters] for clusters in measured}
+    best = max(rates, key=rates.__getitem__)
+    return best if rates[best] > CLEARLY_MORE * rates[max(measured)] else affordable
 
 
 def _busy_cpu_s() -> float | None:

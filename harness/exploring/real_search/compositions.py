@@ -23,6 +23,7 @@ from raftstorm.harness.exploring.real_search.episodes import (
     CRASH,
     FAILOVER,
     ISOLATE_LEADER,
+    TRICKLE_RATE,
     RunContext,
     isolate,
     single_fault,
@@ -207,28 +208,30 @@ class Composition(NamedTuple):
 
     @property
     def family(self) -> str:
-        moment = self.moment
-        if moment is None:
+        if self.moment is None:
             simple = {LEADER: FAILOVER, ALL: CRASH} if self.state is HEALTHY else {}
             return simple.get(self.victim, AT_ONCE)
-        is_simple = self.victim == NODE and bool(self.state.phase)
         if self.is_in_request:
             return FAILOVER_IN_REQUEST if self.victim == LEADER else ERROR_IN_REQUEST
-        if moment.event in ROLE_CHANGES:
+        if self.moment.event in ROLE_CHANGES:
             return AT_ROLE_CHANGE
         if self._is_between_calls:
             return f"crash between the calls of {self.state.role}"
-        if moment.point is None:
+        is_simple = self.victim == NODE and bool(self.state.phase)
+        if self.moment.point is None:
             return "log event" if is_simple else AT_LOG_EVENT
-        if not is_simple or (self.action in CALL_ACTIONS and self._is_routine_in_rare_state):
+        if not is_simple:
             return AT_CRASH_POINT
         if self.action in CALL_ACTIONS:
-            return "disk error at a crash point"
-        is_at_risk = moment.point.unsynced and not moment.completes_a_rename
+            # An error in a call that needs no fault, on a node that has just returned, is a coincidence.
+            is_coincidence = STEADY in self.moment.situations and self.state.watched == ABSENT
+            return AT_CRASH_POINT if is_coincidence else "disk error at a crash point"
+        is_at_risk = self.moment.point.unsynced and not self.moment.completes_a_rename
         return "power failure with unsynced data" if is_at_risk else f"crash point {self.state.phase}"
 
     @property
     def _is_between_calls(self) -> bool:
+        """True if the strike kills a service at a log line, which may come between two of its calls to others."""
         is_line = self.moment is not None and self.moment.event.startswith(LOG)
         return is_line and self.state.makes_calls and (self.action, self.victim) == ("kill", NODE)
 
@@ -236,10 +239,6 @@ class Composition(NamedTuple):
     def is_in_request(self) -> bool:
         """True if the strike is about the one request that a follower of a healthy cluster is storing."""
         return self.moment is ANY_WRITE and (self.victim == LEADER or self.action in DISK_ERRORS)
-
-    @property
-    def _is_routine_in_rare_state(self) -> bool:
-        return self.moment is not None and STEADY in self.moment.situations and self.state.watched == ABSENT
 
     @property
     def priority(self) -> tuple[int, ...]:
@@ -280,9 +279,9 @@ class Composition(NamedTuple):
     def _strike_requests(self, context: RunContext) -> list[Step]:
         """Under a trickle, no other request competes with the one that is hit, and no compaction hides its traces."""
         background = context.background
-        can_slow_down = background.rate > background.trickle_rate
+        can_slow_down = background.rate > TRICKLE_RATE
         if can_slow_down:
-            context = context.with_background(background._replace(is_trickle=True, is_idle=False))
+            context = context.with_background(background._replace(max_rate=TRICKLE_RATE, is_idle=False))
         steps = self._strike_once(context)
         for _ in range(CALL_STRIKES - 1):
             steps += [context.timing.ready, *self._strike_once(context)]
@@ -296,9 +295,12 @@ class Composition(NamedTuple):
             steps = [*after, fault, *until] if self.state.watched == ABSENT else [fault, *after, *until]
         else:
             fault = self._trigger(self.moment, context)
-            fired = Condition(fired=True, timeout_s=min(context.timing.outage_s + 0.5, MAX_WAIT_S))
+            # An election, a start or a fault is over when the state's steps are. Only these situations go on.
+            lasts = STEADY in self.state.situations or CATCH_UP in self.state.situations
+            wait_s = min(context.timing.outage_s + 0.5, MAX_WAIT_S) if lasts else SETTLE_S
+            fired = Condition(fired=True, timeout_s=wait_s)
             steps = [fault, ARMING_S, *after, fired] if after else [fault, fired]
-        return [*before, *self._quietly([*steps, Heal(fault)], context)]
+        return [*before, *self._with_load([*steps, Heal(fault)], context)]
 
     def _aim(self) -> tuple[str, str] | None:
         """Returns the exact and the more general label of a strike at a moment (avoidance.py)."""
@@ -309,14 +311,17 @@ class Composition(NamedTuple):
             general = general._replace(point=CrashPoint(general.point.call, general.point.path))
         return f"{self.action} when a node {_predicate(self.moment)}", f"any strike when a node {_predicate(general)}"
 
-    def _quietly(self, steps: Steps, context: RunContext) -> Steps:
-        """Pauses the load around the strike in an idle background, unless only requests can bring the moment about."""
+    def _with_load(self, steps: Steps, context: RunContext) -> Steps:
+        """Changes the load around the strike, as the run's background asks."""
         background = context.background
-        if not background.is_idle:
-            return steps
         needs_requests = self.moment is not None and {*self.state.situations} <= {STEADY, OUTAGE}
-        quiet = Load(background.trickle_rate if needs_requests else 0)
-        return [quiet, SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
+        if background.is_idle:
+            quiet = Load(TRICKLE_RATE if needs_requests else 0)
+            return [quiet, SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
+        if needs_requests and TRICKLE_RATE < background.rate < background.full_rate:
+            # Under a light load, a moment such as a snapshot would seldom come in time.
+            return [Load(background.full_rate), *steps, Load(background.rate)]
+        return steps
 
     def _fault(self, context: RunContext) -> Fault:
         kind = AT_ONCE_KINDS[self.action]
@@ -362,6 +367,7 @@ def _predicate(moment: Moment) -> str:
 
 
 def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
+    """Returns whether a strike at this moment tests something that no other composition does."""
     if victim == state.watched:  # that is the node itself
         return False
     if moment.point is None:
@@ -426,8 +432,10 @@ def _at_once(context: RunContext) -> Iterator[Composition]:
 def _in_requests(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:
     if context.followers and any(moment.point and moment.point.call == "write" for moment in moments):
         for action in context.space.actions:
-            during = (Composition(HEALTHY, ANY_WRITE, action, victim) for victim in _action(action).victims)
-            yield from (each for each in during if each.is_in_request)
+            for victim in _action(action).victims:
+                composition = Composition(HEALTHY, ANY_WRITE, action, victim)
+                if composition.is_in_request:
+                    yield composition
 
 
 def _at_moments(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:

@@ -32,6 +32,12 @@ TIMERS_S: Final = 3.0
 """This outlasts a short lease or session."""
 LAST_STAGE: Final = 9
 UNLIMITED_RATE: Final = 1000.0
+LIGHT_RATE: Final = 30.0
+"""Requests cost most of a search's CPU time, and most episodes need only a few."""
+TRICKLE_RATE: Final = 15.0
+"""So few requests let a state last, such as a damaged file that the next compaction would replace."""
+WRITE_SHARE: Final = 0.2
+"""About this share of the requests are writes that succeed."""
 RECOVERY_STRIKES: Final = 2
 NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
 LATENCY_S: Final = (0.01, 0.05)
@@ -42,23 +48,28 @@ FAILOVER_IN_LATENCIES: Final = 15
 class Background(NamedTuple):
     """The conditions under which all episodes of a run take place."""
 
-    is_trickle: bool = False
-    """Few requests let a state last, such as a damaged file that the next compaction would replace."""
+    max_rate: float = inf
+    """The load is limited to this, except where an episode needs more."""
     is_idle: bool = False
     """The load pauses around each composed strike."""
     has_latency: bool = False
     """On slow links, a fault can fall between a request and its reply."""
     full_rate: float = 0.0
-    trickle_rate: float = 15.0
+    """The rate that saturates the cluster. It is 0 if the user has chosen a rate."""
 
     @property
     def rate(self) -> float:
-        return self.trickle_rate if self.is_trickle else self.full_rate
+        return min(self.max_rate, self.full_rate)
+
+    @property
+    def is_limited(self) -> bool:
+        return self.max_rate < self.full_rate
 
     @property
     def name(self) -> str:
         """It is empty for a saturated cluster on fast links."""
-        parts = {"trickle": self.is_trickle, "idle": self.is_idle, "latency": self.has_latency}
+        load = "trickle" if self.max_rate <= TRICKLE_RATE else "light load"
+        parts = {load: self.is_limited, "idle": self.is_idle, "latency": self.has_latency}
         return ", ".join(name for name, is_set in parts.items() if is_set)
 
 
@@ -93,8 +104,8 @@ class RunContext:
         return self.background.rate or self.space.plan.experiment.rate or UNLIMITED_RATE
 
     def with_background(self, background: Background) -> RunContext:
-        """Under a trickle, the episodes wait for fewer writes."""
-        writes_per_s = min(self.timing.writes_per_s, background.rate / 2 if background.is_trickle else inf)
+        """Under a limited load, the episodes wait for fewer writes."""
+        writes_per_s = min(self.timing.writes_per_s, WRITE_SHARE * background.rate if background.is_limited else inf)
         return replace(self, timing=replace(self.timing, writes_per_s=writes_per_s), background=background)
 
     def any_follower(self) -> str:
@@ -110,7 +121,7 @@ class RunContext:
     def missed_writes(self) -> Steps:
         """Returns steps in which an absent node falls behind. A quiet background would never get there by itself."""
         background = self.background
-        if background.is_trickle:
+        if background.is_limited:
             return [Load(background.full_rate), MAX_WRITING_S, Load(background.rate)]
         return [MAX_WRITING_S] if background.is_idle else [self.timing.fell_behind]
 

@@ -1,9 +1,10 @@
 """Chooses the episodes of a run by one rule: the next comes from the family that has had the least time.
 
-An experiment from which a system recovers slowly therefore becomes rare, and needs no weight of its own. The time of a
-family that can only repeat itself counts once more for each round, so a long search moves on to what it has not tried.
-Within a family, the episode with the most untried pairs of choices is next, and then the least tried one.
-Only the first episodes of an application have a fixed order (connections.py).
+An experiment from which a system recovers slowly therefore becomes rare, and needs no weight of its own. Once all of
+a family has been played, its time counts double, then triple, so a long search moves on to what it has not tried.
+
+Within a family, the least tried episode is next, and of those the one with the most untried pairs of choices. Only the
+first episodes of an application have a fixed order, which their *stage* gives (connections.py).
 """
 
 from __future__ import annotations
@@ -71,15 +72,20 @@ class Planner:
         self._rounds: Counter[Choices] = Counter()
         """The recent tries in this run's background."""
         self._spent_s: defaultdict[str, float] = defaultdict(float)
+        """The recent time of each family."""
         self._lengths_s: defaultdict[str, list[float]] = defaultdict(list)
+        """How long each episode has recently taken with this run's parameters."""
         self._used_kinds = {kind for run in runs for kind in run.kinds}
+        self._count_finished(runs, changed)
+
+    def _count_finished(self, runs: Sequence[Observed], changed: frozenset[str]) -> None:
         for age, run in enumerate(reversed(runs)):
             for played in run.reach.episodes:
                 choices = played.choices or (played.name,)
                 self._count_try(played.family, choices)
                 if age < RECENT_RUNS:
                     self._spent_s[played.family] += played.seconds
-                    if run.reach.background == context.background.name:
+                    if run.reach.background == self._context.background.name:
                         self._rounds[choices] += 1
                     if run.changed == changed:
                         self._lengths_s[played.name].append(played.seconds)

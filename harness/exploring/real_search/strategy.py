@@ -20,7 +20,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.exploring.bugs import Bug, Reduction, list_bugs, occurrences_in
 from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY, what_to_avoid, workload_label
 from raftstorm.harness.exploring.real_search.compositions import compositions
-from raftstorm.harness.exploring.real_search.episodes import FAILOVER, Background, RunContext
+from raftstorm.harness.exploring.real_search.episodes import FAILOVER, LIGHT_RATE, TRICKLE_RATE, Background, RunContext
 from raftstorm.harness.exploring.real_search.planner import Planner
 from raftstorm.harness.exploring.real_search.reduction import Due, Reducer
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
@@ -45,7 +45,7 @@ from raftstorm.results.analysis.triggers import NO_FAULT
 
 LOAD: Final[Mapping[str, Sequence[Any]]] = {
     "concurrency": ("3n", "4n"),
-    "rate": (300.0, 400.0, 400.0, 600.0),
+    "rate": (300.0, 300.0, 400.0),
     "keys": (2, 2, 5, 10),
 }
 MIN_RATE: Final = 60.0
@@ -61,15 +61,17 @@ CHANGED_SHARES: Final = (1, 1, 1, 1, 1, 0.5, 1, 1, 1, 0.5, 1, 1, 0)
 """A run changes this share of the parameters. A small threshold can hide a bug too: a snapshot from the leader repairs
 a replica that has diverged."""
 BACKGROUNDS: Final = (
-    *[Background()] * 3,
-    Background(is_trickle=True),
-    Background(has_latency=True),
-    Background(is_idle=True),
     Background(),
-    Background(is_trickle=True, has_latency=True),
-    Background(has_latency=True),
-    Background(is_trickle=True),
-    Background(is_idle=True, has_latency=True),
+    Background(LIGHT_RATE),
+    Background(),
+    Background(TRICKLE_RATE),
+    Background(LIGHT_RATE, has_latency=True),
+    Background(LIGHT_RATE, is_idle=True),
+    Background(LIGHT_RATE),
+    Background(TRICKLE_RATE, has_latency=True),
+    Background(LIGHT_RATE),
+    Background(TRICKLE_RATE),
+    Background(LIGHT_RATE, is_idle=True, has_latency=True),
 )
 STRICT_POWER_EVERY: Final = 9
 """In the last of this many runs, a power failure may lose whatever POSIX allows, and not only what Linux can."""
@@ -81,8 +83,10 @@ FAILOVERS_PER_RUN: Final = 15
 """A run is planned to last as long as this many failovers, within LENGTH_S. Its schedule ends it."""
 EARLY_RUNS: Final = 4
 """These runs are short and simple, so that they report a shallow bug soon."""
-LENGTH_IN_OVERHEADS: Final = 3
+LENGTH_IN_OVERHEADS: Final = 5
 """A later run lasts at least this many times as long as its start and its end take."""
+LIMIT_IN_LENGTHS: Final = 1.5
+"""A run whose episodes are slower than expected ends after this many times its planned length."""
 MIN_LENGTH_S: Final = 5.0
 CALIBRATION_EPISODES: Final = 4
 QUICK_FAILOVER_S: Final = 2.0
@@ -165,9 +169,8 @@ class RealStrategy:
 
     def trial(self, number: int, seed: int) -> RealTrial:
         """Plans a run. Until the cluster's failover has been measured, that is a calibration."""
-        choices = self._corrected_services()
         rng, runs = stream(seed, "search"), observed(self._outcomes)
-        choices["param"] = self._settings(number, rng)
+        choices = self._corrected_services() | {"param": self._settings(number, rng)}
         changed = setting_names(choices["param"])
         timing = estimate_timing(runs, changed)
         choices |= self._unless_given(self._load(number, timing, rng))
@@ -175,31 +178,46 @@ class RealStrategy:
         wait_s = calibration_s(runs)  # None once the search is calibrated
         if not wait_s or context.is_application:
             context = self._with_background(context, number, choices)
-        is_early = number < EARLY_RUNS
-        planner = Planner(context, runs, changed, is_early=is_early)
-        avoided = avoided_by(self._outcomes, self._reductions, self._space)
-        is_unrestricted = (number + 1) % UNRESTRICTED_EVERY == 0
-        if avoided and not wait_s and not is_unrestricted:
-            restricted = replace(context, avoided=frozenset(avoided))
-            narrower = Planner(restricted, runs, changed, is_early=is_early)
-            if narrower.has_episodes() or not self._space.kinds:
-                context, planner = restricted, narrower
-        if wait_s and not context.is_application and (episodes := _calibration(context, wait_s)):
+        context, planner = self._create_planner(context, number, changed, may_avoid=not wait_s)
+        episodes = _calibration(context, wait_s) if wait_s and not context.is_application else []
+        if wait_s and episodes:
             choices["time-limit"] = limit_s = wait_s + 10.0
             choices |= self._unless_given({"final-restart": False})
         else:
-            episodes, limit_s = self._plan(planner, timing, is_short=is_early)
+            episodes, limit_s = self._plan(planner, timing, is_short=number < EARLY_RUNS)
             choices |= self._unless_given({"time-limit": limit_s})
         latency = context.latency if context.background.has_latency else None
         script = compile_episodes(episodes, context.timing.ready, limit_s, latency)
         script = script.with_power_semantics(strict=(number + 1) % STRICT_POWER_EVERY == 0)
         choices |= self._workloads_and_shapes(episodes, context) | {"nemesis": list(script.kinds or self._space.kinds)}
-        experiment = msgspec.structs.replace(self._space.plan.experiment, seed=seed)
         self._has_started = True
-        trial = RealTrial(experiment, self._space.options, number, choices, script, episodes, planner.families)
-        trial = replace(trial, calibrates=bool(wait_s), background=context.background.name)
-        self._running[number] = replace(trial, avoided=tuple(sorted(context.avoided)))
+        self._running[number] = RealTrial(
+            msgspec.structs.replace(self._space.plan.experiment, seed=seed),
+            self._space.options,
+            number,
+            choices,
+            script,
+            episodes,
+            planner.families,
+            calibrates=bool(wait_s),
+            background=context.background.name,
+            avoided=tuple(sorted(context.avoided)),
+        )
         return self._running[number]
+
+    def _create_planner(
+        self, context: RunContext, number: int, changed: frozenset[str], *, may_avoid: bool
+    ) -> tuple[RunContext, Planner]:
+        """Returns a planner and its context. Most runs avoid known failures, unless that leaves no episode."""
+        runs, is_early = observed(self._outcomes), number < EARLY_RUNS
+        avoided = avoided_by(self._outcomes, self._reductions, self._space)
+        is_unrestricted = (number + 1) % UNRESTRICTED_EVERY == 0
+        if avoided and may_avoid and not is_unrestricted:
+            restricted = replace(context, avoided=frozenset(avoided))
+            planner = Planner(restricted, runs, changed, is_early=is_early)
+            if planner.has_episodes() or not self._space.kinds:
+                return restricted, planner
+        return context, Planner(context, runs, changed, is_early=is_early)
 
     def _with_background(self, context: RunContext, number: int, choices: dict[str, Any]) -> RunContext:
         """Gives a run its background, as far as the user's options allow, and adapts its `choices` to that."""
@@ -209,7 +227,7 @@ class RealStrategy:
         if "rate" not in choices:
             background = Background(has_latency=background.has_latency)
         background = background._replace(full_rate=choices.get("rate", 0.0))
-        if background.is_trickle:
+        if background.is_limited:
             choices["rate"] = background.rate
         if background.has_latency:  # a client that gives up early does not see what becomes of its request
             choices |= self._unless_given({"call-timeout": round(max(TIMEOUT_FACTORS) * _timeout_s(timing), 2)})
@@ -227,7 +245,7 @@ class RealStrategy:
         if not is_short:
             wanted_s = max(wanted_s, LENGTH_IN_OVERHEADS * self._overhead_s())
         length_s = min(max(LENGTH_S[0], wanted_s), LENGTH_S[1], available_s)
-        limit_s = min(2.5 * length_s, available_s)
+        limit_s = min(LIMIT_IN_LENGTHS * length_s, available_s)
         episodes = planner.plan(length_s, limit_s)
         return episodes, round(limit_s if episodes else length_s, 1)
 
@@ -256,38 +274,38 @@ class RealStrategy:
         return [rng.choice(safe) for safe in self._space.settings.values() if rng.random() < share]
 
     def _workloads_and_shapes(self, episodes: Sequence[Episode], context: RunContext) -> dict[str, Any]:
-        """Chooses the workloads and the load shape that have been combined least often with these episodes' families.
-
-        For each workload or shape, `meetings` counts its runs and those combinations, and `met` has the families."""
+        """Chooses the workloads and the load shape that have run least often with these episodes' families."""
         families = {episode.family for episode in episodes}
         earlier = [(run.choices, {each.family for each in run.reach.episodes}) for run in self._outcomes if run.reach]
         earlier += [(run.choices, {each.family for each in run.episodes}) for run in self._running.values()]
-        meetings: Counter[str | None] = Counter()
-        met: defaultdict[str | None, set[str]] = defaultdict(set)
+        # Both are keyed by workload or shape. None stands for a run with only the usual shapes.
+        uses: Counter[str | None] = Counter()  # 1 for each run, and 1 for each of these families in it
+        covered: defaultdict[str | None, set[str]] = defaultdict(set)  # the families that it has run with
         for choices, played in earlier:
             shapes = [shape for shape in choices.get("load-shape", ()) if shape not in USUAL_SHAPES]
             for name in (*choices.get("workload", ()), *(shapes or [None])):
-                meetings[name] += 1 + len(families & played)
-                met[name] |= families & played
+                uses[name] += 1 + len(families & played)
+                covered[name] |= families & played
         supported = supported_load_shapes(self._space.plan.system)
-        if context.background.is_trickle or context.background.is_idle:  # their changes of the load would replace these
+        if context.background.is_limited or context.background.is_idle:  # their changes of the load would replace these
             supported.remove(BURSTS)
         extras = [None, *(shape for shape in supported if shape not in USUAL_SHAPES)]
-        extra = min(extras, key=lambda shape: (len(met[shape]), meetings[shape]))
+        extra = min(extras, key=lambda shape: (len(covered[shape]), uses[shape]))
         shapes = [shape for shape in supported if shape in (*USUAL_SHAPES, extra)]
-        return {"workload": self._workloads(meetings, context), **self._unless_given({"load-shape": shapes})}
+        return {"workload": self._workloads(uses, context), **self._unless_given({"load-shape": shapes})}
 
-    def _workloads(self, meetings: Counter[str | None], context: RunContext) -> list[str]:
-        """Returns the workloads with the fewest meetings. Those that use the same operations share their turns."""
+    def _workloads(self, uses: Counter[str | None], context: RunContext) -> list[str]:
+        """Returns the least used workloads. Those that need the same operations share their turns."""
         space = self._space
         groups: dict[object, list[str]] = {}
         pool = [name for name in space.workloads if workload_label(name) not in context.avoided] or space.workloads
-        for name in sorted(context.rng.sample(pool, len(pool)), key=meetings.__getitem__):
+        for name in sorted(context.rng.sample(pool, len(pool)), key=uses.__getitem__):
             needs = tuple(getattr(plugins.load("workload", name), "needs", ()))
             groups.setdefault(needs or name, []).append(name)
-        ordered = sorted(groups.values(), key=lambda group: sum(meetings[name] for name in group))
-        names = [group[0] for group in ordered] + [name for group in ordered for name in group[1:]]
-        if not meetings:  # the calibration needs writes that do not wait for each other, as the default workload has
+        ordered = sorted(groups.values(), key=lambda group: sum(uses[name] for name in group))
+        names = [group[0] for group in ordered]  # one from each group comes before the rest
+        names += [name for group in ordered for name in group[1:]]
+        if not uses:  # the calibration needs writes that do not wait for each other, as the default workload has
             names.sort(key=lambda name: name != space.plan.experiment.workload[0])
         return names[:WORKLOADS_PER_RUN]
 
@@ -321,19 +339,23 @@ def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], spa
     for pattern in space.plan.experiment.expected:
         covered = [each for each in occurrences_in(outcomes, expected=True) if each.failure.pattern == pattern]
         known.append(Bug({each.key for each in covered}, covered))
-    avoided = []
-    for bug in known:
-        sources = {each.source for each in bug.reductions}
-        schedules = [each.schedule for each in bug.reductions if each.schedule]
-        hiding = [each for each in bug.occurrences if each.finding.hides_others]
-        needed = [each.labels for each in schedules if each.labels]
-        if hiding or needed:
-            suspects = []
-            if any(key.trigger != NO_FAULT for key in bug.keys):
-                suspects = needed + [each.suspect for each in hiding if each.outcome.number not in sources]
-            failures = [each.failure for each in schedules] + [each.failure for each in bug.occurrences]
-            avoided += what_to_avoid(suspects, [*{failure.workload for failure in failures}], space.workloads)
-    return [*dict.fromkeys(avoided)]
+    avoided = [label for bug in known for label in _labels_to_avoid(bug, space)]
+    return list(dict.fromkeys(avoided))
+
+
+def _labels_to_avoid(bug: Bug, space: SearchSpace) -> list[str]:
+    schedules = [each.schedule for each in bug.reductions if each.schedule]
+    needed = [schedule.labels for schedule in schedules if schedule.labels]
+    hiding = [each for each in bug.occurrences if each.finding.hides_others]
+    if not (hiding or needed):
+        return []
+    suspects = []
+    if any(key.trigger != NO_FAULT for key in bug.keys):
+        # A run that has been reduced is represented by its schedule, which is more exact.
+        reduced = {each.source for each in bug.reductions}
+        suspects = needed + [each.suspect for each in hiding if each.outcome.number not in reduced]
+    workloads = {each.failure.workload for each in schedules} | {each.failure.workload for each in bug.occurrences}
+    return what_to_avoid(suspects, list(workloads), space.workloads)
 
 
 def _timeout_s(timing: Timing) -> float:

@@ -118,7 +118,7 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     """Returns the timing for a run that changes these parameters."""
     same = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
     alike = (same or [run.reach for run in runs])[-RECENT_RUNS:]
-    saturated = [run for run in alike if not run.background] or alike
+    saturated = _saturated(alike) or _saturated(run.reach for run in runs) or alike
     failover_s = DEFAULT_FAILOVER_S
     if measured_s := [each for run in alike for each in run.failovers_s]:
         failover_s = max(MIN_FAILOVER_S, median_high(measured_s))
@@ -134,3 +134,8 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
         ),
         followers=median_high([run.followers for run in alike] or [0]),
     )
+
+
+def _saturated(runs: Iterable[Reach]) -> list[Reach]:
+    """Only these runs show how much the cluster can serve."""
+    return [run for run in runs if not run.background]

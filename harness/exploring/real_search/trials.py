@@ -5,6 +5,7 @@ A run on this machine gives up its place once its cluster is gone, so that the n
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from dataclasses import replace
@@ -17,7 +18,13 @@ import msgspec
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.execution.batch.machine_load import affordable_jobs
+from raftstorm.harness.execution.batch.machine_load import (
+    CpuMeter,
+    CpuUse,
+    RunThroughput,
+    affordable_jobs,
+    productive_jobs,
+)
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor
 from raftstorm.harness.execution.replay.planning import SCHEDULE
@@ -39,13 +46,17 @@ from raftstorm.results.storage.store import RunFolder, make_folder, write_atomic
 
 MAX_FAILED_STARTS: Final = 3
 """A search stops when this many runs in a row could not start."""
+RECENT_RUNS: Final = 30
+"""The throughput of older runs is forgotten, so that a number of clusters that did badly gets another try."""
+MEASUREMENT_S: Final = 6.0
+MAIN: Final = "main"
 CHECKING: Final = "checking"
 OVERTIME_S: Final = (5.0, 20.0)
 """This long after the time limit, the runs that are still going are stopped, and then aborted."""
 
 
 class RealTrials:
-    """Runs `jobs` clusters at once, or without that, as many as the machines were measured to have CPU for.
+    """Runs `jobs` clusters at once, or without that, as many as the machines were measured to bear.
 
     `mailbox` is a directory through which runs on this machine are followed and stopped. Without a `store`, each
     trial needs a path of its own."""
@@ -67,6 +78,9 @@ class RealTrials:
         self._phases: dict[int, str] = {}
         self._running_counts: dict[int, list[int]] = {}
         """For each run, samples of how many runs were going. Its CPU measurement covers them all."""
+        self._recent: deque[RunThroughput] = deque(maxlen=RECENT_RUNS)
+        self._meter: CpuMeter | None = None
+        self._cache: dict[str, Any] = {}
         self._finished: list[Outcome] = []
         self._notices: set[str] = set()
         self._expected: set[tuple[str, str]] = set()
@@ -83,6 +97,7 @@ class RealTrials:
     def run(self, trials: Iterable[RealTrial], tick: Callable[[], object]) -> Iterator[tuple[RealTrial, Outcome]]:
         def follow() -> None:
             self._read_mailbox()
+            self._measure_this_machine()
             self._keep_to_the_time()
             for number in self._running:
                 self._running_counts.setdefault(number, []).append(len(self._running))
@@ -94,19 +109,41 @@ class RealTrials:
             running = fmean(self._running_counts.pop(trial.number, [1]))
             if result.outcome is None and trial.path is None and not self._progress.interrupted():
                 self._progress.echo(f"run {trial.number}: stopped before its end, so it does not count")
+            self._cache.update(result.cache or {})
             self._show(result.notices)
             self._forget_phase(trial.number)
-            if result.cpu is not None and self._fixed_jobs is None:
-                machines = self._executor.machines
-                cap = self._store.settings.max_jobs if self._store else None
-                jobs = affordable_jobs(result.cpu, max(1, running / machines), cap, searching=True)
-                self.jobs = min(machines * jobs, self._executor.capacity)
             if result.cpu is not None:
                 self._failed_starts, self.tested = 0, result.tested
+                self._note_throughput(result.outcome, running)
+                self._choose_jobs(result.cpu, running)
             if result.outcome is not None:
                 if trial.path is None:
                     self._finish(result.outcome)
                 yield trial, result.outcome
+
+    def _note_throughput(self, outcome: Outcome | None, running: float) -> None:
+        if outcome is not None and outcome.reach is not None and outcome.wall_s:
+            episodes = sum(episode.complete for episode in outcome.reach.episodes)
+            self._recent.append(RunThroughput(round(running), episodes, outcome.wall_s))
+
+    def _choose_jobs(self, cpu: CpuUse, running: float) -> None:
+        """Sets the number of clusters from the CPU use of one machine, while `running` were going on all of them."""
+        if self._fixed_jobs is None:
+            machines = self._executor.machines
+            cap = self._store.settings.max_jobs if self._store else None
+            affordable = machines * affordable_jobs(cpu, max(1, running / machines), cap, searching=True)
+            self.jobs = productive_jobs(min(affordable, self._executor.capacity), self._recent)
+
+    def _measure_this_machine(self) -> None:
+        """Chooses the jobs whenever all clusters have been in their main phase for a while. Runs seldom end."""
+        phases = [self._phases.get(number) for number in self._running]
+        if phases != [MAIN] * self.jobs:
+            self._meter = None
+        elif self._meter is None:
+            self._meter = CpuMeter()
+        elif self._meter.elapsed_s >= MEASUREMENT_S:
+            self._choose_jobs(self._meter.read(), len(phases))
+            self._meter = None
 
     def stop(self, *, abort: bool = False) -> None:
         """Ends the runs on this machine: after healing and checking what they have done, or at once."""
@@ -138,7 +175,9 @@ class RealTrials:
             schedule = path / SCHEDULE
             write_atomically(schedule, write_script(trial.script).encode())
         placed = {"results": str(path.parent), "name": path.name, "schedule": schedule and str(schedule)}
-        trial = replace(trial, experiment=msgspec.structs.replace(trial.experiment, **placed), mailbox=self._mailbox)
+        trial = replace(trial, experiment=msgspec.structs.replace(trial.experiment, **placed))
+        if self._mailbox is not None:  # each Dask worker has files and an engine of its own
+            trial = replace(trial, mailbox=self._mailbox, cache=dict(self._cache))
         self._running[trial.number] = trial
         self._set_concurrency()
         return trial

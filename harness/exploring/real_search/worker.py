@@ -10,7 +10,6 @@ import time
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import accumulate
 from pathlib import Path
 from secrets import token_hex
 from typing import Any, ClassVar, Final, NamedTuple, Self
@@ -19,6 +18,7 @@ import msgspec
 
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
+from raftstorm.harness.backends.search_cache import SEARCH_CACHE
 from raftstorm.harness.errors import CannotRun, PluginError, RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
@@ -75,6 +75,8 @@ class RealTrial:
     """Where a trial of a reduction is stored. A run of the search itself has none."""
     mailbox: Path | None = None
     """A directory that the search shares with the runs on its own machine."""
+    cache: dict[str, Any] | None = field(default=None, repr=False)
+    """What earlier runs on this machine have computed (search_cache.py). The run adds to it."""
 
     def outcome(self, **fields: Any) -> Outcome:
         return Outcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
@@ -91,6 +93,7 @@ class TrialResult(NamedTuple):
     tested: Mapping[str, Any] | None = None
     cpu: CpuUse | None = None
     notices: tuple[str, ...] = ()
+    cache: dict[str, Any] | None = None
 
 
 @dataclass
@@ -127,6 +130,7 @@ class _Mailbox:
 def execute_trial(trial: RealTrial) -> TrialResult:
     """Leaves the run's directory only if it needs a closer look. Raises RaftstormError if the run cannot start."""
     os.setpgid(0, 0)  # Ctrl-C goes to the search alone, which passes it on
+    SEARCH_CACHE.set(trial.cache)
     try:
         return _execute(trial)
     except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
@@ -156,7 +160,7 @@ def _execute(trial: RealTrial) -> TrialResult:
         folder.discard()
         return TrialResult(None)
     outcome = msgspec.structs.replace(outcome, wall_s=round(time.monotonic() - started_s, 3))
-    result = TrialResult(outcome, folder.run().get("tested"), meter.read(), tuple(display.notices))
+    result = TrialResult(outcome, folder.run().get("tested"), meter.read(), tuple(display.notices), trial.cache)
     if is_unremarkable(outcome) and not outcome.expected:
         folder.discard()
     return result
@@ -184,13 +188,17 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     findings = _findings(trial, verdict, results) if verdict["verdict"] == Verdict.INVALID else ()
     unexpected = tuple(finding for finding in findings if not finding.expected)
     failovers = decode_verdict(verdict).availability.failovers
-    if reach := None if trial.path else measure(folder, failovers, trial.script, trial.episodes):
+    reach = None
+    if trial.path is None:  # the search learns nothing from the trials of a reduction
+        reach = measure(folder, failovers, trial.script, trial.episodes)
+    if reach is not None:
         planned = {"families": tuple(trial.families), "background": trial.background, "avoided": trial.avoided}
         reach = msgspec.structs.replace(reach, **planned)
-    reasons, lacking = unknown_reasons(results), shortfalls(results)
+    reasons, all_shortfalls = unknown_reasons(results), shortfalls(results)
     # The time limit may cut off the last episodes. A later run makes up for them.
     not_reached = {row["kind"] for row in verdict["faults"] if not row["asked"]}
-    if lacking and not (lacking := {name: count for name, count in lacking.items() if name not in not_reached}):
+    lacking = {name: count for name, count in all_shortfalls.items() if name not in not_reached}
+    if all_shortfalls and not lacking:
         reasons = ()
     outcome = Verdict.INVALID if unexpected else Verdict.UNKNOWN if reasons else Verdict.VALID
     if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
@@ -210,12 +218,11 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
 def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[Finding, ...]:
     """Returns the symptoms of a run, each with what it came after.
 
-    Wrong data leaves a run usable, unless it lasts or keeps a checker from reaching a verdict."""
+    A symptom `hides_others` unless it is wrong data that passes, and every checker still reaches a verdict."""
     stored = decode_verdict(verdict)
     symptoms = {position: msgspec.structs.replace(each, system="") for position, each in signatures({}, stored).items()}
     is_undecided = bool(unknown_reasons(results)) and not shortfalls(results)
-    episodes = accumulate(bool(fault.episode) for fault in trial.script.faults)
-    episode_of = {f"f{number}": count - 1 for number, count in enumerate(episodes, start=1) if count}
+    episode_of = _episode_numbers(trial.script)
     findings = []
     for finding in findings_in(verdict):
         positions = [position for position, symptom in symptoms.items() if symptom == finding.failure]
@@ -233,3 +240,14 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
         if anomalies and all(each.details.get(triggers.MISSED_DELETE) for each in anomalies):
             findings.append(msgspec.structs.replace(located, kind=DELETED_VALUE))
     return tuple(findings)
+
+
+def _episode_numbers(script: Script) -> dict[str, int]:
+    """Returns the episode of each fault id, counted from 0. A fault before the first episode has none."""
+    numbers, episode = {}, -1
+    for position, fault in enumerate(script.faults, start=1):
+        if fault.episode:  # only the first fault of an episode has its name
+            episode += 1
+        if episode >= 0:
+            numbers[f"f{position}"] = episode
+    return numbers

@@ -95,6 +95,8 @@ class ClientThread:
 
 MAX_OBJECTS: Final = 2000
 _CODE: Final = (ModuleType, type, FunctionType, BuiltinFunctionType)
+_OPAQUE: Final = (*_CODE, FrameType, Logger, asyncio.AbstractEventLoop)
+"""These refer to much of the process, and say nothing about the client."""
 _OWN_PACKAGE: Final = __name__.partition(".")[0]
 
 
@@ -116,7 +118,7 @@ def _reachable(roots: Iterable[object]) -> Iterator[object]:
         if id(value := queue.popleft()) not in seen:
             seen.add(id(value))
             yield value
-            if not issubclass(type(value), (*_CODE, FrameType, Logger)) and _package(value) != _OWN_PACKAGE:
+            if not issubclass(type(value), _OPAQUE) and _package(value) != _OWN_PACKAGE:
                 queue += gc.get_referents(value)
 
 

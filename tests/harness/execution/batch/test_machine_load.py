@@ -6,7 +6,13 @@ import time
 import pytest
 
 from raftstorm.harness.execution.batch import machine_load
-from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse, affordable_jobs
+from raftstorm.harness.execution.batch.machine_load import (
+    CpuMeter,
+    CpuUse,
+    RunThroughput,
+    affordable_jobs,
+    productive_jobs,
+)
 
 
 @pytest.mark.parametrize(
@@ -39,3 +45,22 @@ def test_the_meter_averages_over_its_lifetime(monkeypatch):
         use = CpuMeter().read()
     assert (use.busy, use.load) == (1.5, 3.0)
     assert [affordable_jobs(CpuUse(2, busy, 3.0), 1, searching=True) for busy in (1.1, 1.4)] == [2, 1]
+
+
+def test_a_search_grows_faster_than_a_batch():
+    assert affordable_jobs(CpuUse(64, 0.5, 0.5), 1, searching=True) == 4
+
+
+@pytest.mark.parametrize(
+    ("runs", "jobs"),
+    [
+        pytest.param([], 5, id="nothing measured"),
+        pytest.param([(3, 60, 300), (4, 50, 300)], 5, id="more clusters do more"),
+        pytest.param([(3, 60, 300), (4, 40, 300)], 5, id="the difference may be chance"),
+        pytest.param([(3, 30, 150), (3, 30, 150), (4, 30, 300)], 3, id="more clusters do clearly less"),
+        pytest.param([(3, 60, 300), (4, 10, 100)], 5, id="too little time to tell"),
+        pytest.param([(3, 60, 300), (6, 5, 300)], 5, id="only what the CPUs allow counts"),
+    ],
+)
+def test_a_search_returns_to_the_number_of_clusters_that_completed_most_episodes(runs, jobs):
+    assert productive_jobs(5, [RunThroughput(*run) for run in runs]) == jobs

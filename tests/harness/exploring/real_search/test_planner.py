@@ -252,10 +252,15 @@ def test_a_family_counts_as_tried_only_if_its_faults_took_effect():
     assert add_up([msgspec.structs.replace(outcome, reach=reach)]).coverage().startswith("1 of ")
 
 
-def test_the_first_runs_are_saturated_and_later_ones_vary_the_load_the_latency_and_the_power_semantics():
+def test_two_of_the_first_runs_are_saturated_and_later_ones_vary_the_load_the_latency_and_the_power_semantics():
     trials = long_search()[0]
-    assert [trial.background for trial in trials[:3]] == ["", "", ""]
-    assert {trial.background for trial in trials} >= {"trickle", "idle", "latency", "trickle, latency"}
+    assert [trial.background for trial in trials[:3]] == ["", "light load", ""]
+    assert {trial.background for trial in trials} >= {
+        "trickle",
+        "light load, idle",
+        "light load, latency",
+        "trickle, latency",
+    }
     for trial in trials:
         rates = {each.command.per_second for each in trial.script.timed_commands}
         assert (trial.choices["rate"] < 20) == ("trickle" in trial.background)
@@ -490,7 +495,7 @@ def test_an_idle_cluster_keeps_a_trickle_for_a_moment_that_needs_requests(name, 
 
 
 def test_under_a_trickle_an_absent_replica_misses_a_burst_of_writes():
-    episode = composed({}, background=Background(is_trickle=True, full_rate=100))[
+    episode = composed({}, background=Background(max_rate=15, full_rate=100))[
         "kill the leader while a replica is behind"
     ]
     assert [step.per_second for step in episode.steps if isinstance(step, Load)] == [100, 15]
@@ -501,7 +506,7 @@ def test_under_a_trickle_an_absent_replica_misses_a_burst_of_writes():
     [
         (Background(full_rate=100), [15, 100]),
         (Background(is_idle=True, full_rate=100), [15, 100]),
-        (Background(is_trickle=True, full_rate=100), []),
+        (Background(max_rate=15, full_rate=100), []),
         (Background(), []),
     ],
 )
@@ -524,3 +529,26 @@ def test_the_episode_that_a_crash_followed_is_avoided_in_most_runs(number, avoid
     crash = Finding("server-exits", "node-failed", "panic", after=(("restart",),), episode=1, hides_others=True)
     failed = msgspec.structs.replace(calibration, verdict=Verdict.INVALID, findings=(crash,))
     assert RealStrategy(space_of(), [failed]).trial(number, 1).avoided == avoided
+
+
+@pytest.mark.parametrize(
+    ("name", "max_rate", "rates"),
+    [
+        ("kill a follower when it is about to write wal", 30, [100, 30]),
+        ("kill a follower when it is about to write wal", 15, []),
+        ("kill a node when it is about to create lock as it restarts", 30, []),
+        ("kill all nodes", 30, []),
+    ],
+)
+def test_a_light_load_rises_only_for_a_moment_that_needs_requests(name, max_rate, rates):
+    episode = composed(ROUTINE, background=Background(max_rate, full_rate=100))[name]
+    assert [step.per_second for step in episode.steps if isinstance(step, Load)] == rates
+
+
+def test_a_trigger_stops_waiting_soon_after_its_state_has_passed():
+    def wait_s(name):
+        [fired] = [step for step in composed(ROUTINE)[name].steps if getattr(step, "fired", False)]
+        return fired.timeout_s
+
+    assert wait_s("kill a node when it is about to create lock as it restarts") == 1.0
+    assert wait_s("kill a replica when it is about to write wal as it catches up") == 2.5

@@ -152,7 +152,7 @@ def after(space, number=1, choices=(), **figures):
 
 
 def test_a_busy_machine_gets_fewer_clients_and_nodes_and_the_rate_follows_what_was_served():
-    idle, busy = (after(space_of(), 6, **figures).choices for figures in ({}, {"latency_s": 1, "served_per_s": 40}))
+    idle, busy = (after(space_of(), 13, **figures).choices for figures in ({}, {"latency_s": 1, "served_per_s": 40}))
     assert (idle["nodes"], idle["concurrency"] != "2n", idle["rate"] >= 300) == (5, True, True)
     assert (busy["nodes"], busy["concurrency"], busy["rate"], busy.get("sync-delay", 0)) == (3, "2n", 80, 0)
     assert ("sync-delay" in idle) is space_of().has_faulty_disks
@@ -186,11 +186,12 @@ def test_later_runs_use_the_services_that_a_run_has_corrected(monkeypatch):
 
 
 def test_slow_links_need_packet_faults_and_get_the_long_timeout():
-    assert {after(space_of(nemesis="kill"), number).background for number in range(11)} == {"", "trickle", "idle"}
+    backgrounds = {after(space_of(nemesis="kill"), number).background for number in range(11)}
+    assert backgrounds == {"", "light load", "light load, idle", "trickle"}
     trials = [after(space_of(), number) for number in range(1, 11)]
     timeouts = {(trial.choices["call-timeout"], "latency" in trial.background) for trial in trials}
     assert timeouts == {(0.4, False), (1.2, False), (1.2, True)}
-    assert not any("bursts" in each.choices["load-shape"] for each in trials if each.background in ("trickle", "idle"))
+    assert not any("bursts" in each.choices["load-shape"] for each in trials if each.background)
 
 
 def test_a_nemesis_interval_separates_the_episodes():

@@ -2,18 +2,20 @@
 
 import signal
 from concurrent.futures import Future
+from contextvars import copy_context
 from types import SimpleNamespace
 
 import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.errors import CannotRun, PluginError
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import Executor
 from raftstorm.harness.exploring.real_search import trials as real_trials
 from raftstorm.harness.exploring.real_search import worker
-from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.reach import Played, Reach
 from raftstorm.harness.exploring.real_search.trials import CHECKING, RealTrials
 from raftstorm.harness.exploring.real_search.worker import SIGNALS_FILE, RealTrial, TrialResult, TrialStatus
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
@@ -207,3 +209,51 @@ def test_a_measurement_is_divided_among_the_runs_that_were_going_at_the_time(tmp
     workers = Workers(tmp_path, lambda each: TrialResult(each.outcome(verdict=Verdict.VALID), cpu=object()), None)
     workers.run(*map(trial, range(4)))
     assert running == [1, 3, 2.5, 2]
+
+
+def test_the_machine_is_measured_only_while_all_clusters_are_in_their_main_phase(tmp_path, monkeypatch):
+    monkeypatch.setattr(real_trials, "MEASUREMENT_S", 0)
+    monkeypatch.setattr(real_trials, "affordable_jobs", lambda *_, **__: 3)
+    workers, jobs = Workers(tmp_path), []
+    phases = ["cluster up", "cluster up", "main", "main", "main"]
+
+    def before_end():
+        jobs.append(workers.trials.jobs)
+        if not phases:
+            return None
+        (tmp_path / "0").write_bytes(msgspec.json.encode(TrialStatus(phases.pop(0))))
+        return "wait"
+
+    workers.before_end = before_end
+    workers.run(trial(0))
+    assert jobs == [1, 1, 1, 1, 3, 3]
+
+
+def test_a_search_that_completes_fewer_episodes_with_more_clusters_returns_to_fewer(tmp_path, monkeypatch):
+    monkeypatch.setattr(real_trials, "affordable_jobs", lambda *_, **__: 3)
+
+    def behavior(each):
+        played = [Played("crash", "kill", 1.0, complete=each.number == 0)] * 30
+        outcome = each.outcome(verdict=Verdict.VALID, wall_s=300.0, reach=Reach(seconds=290, episodes=tuple(played)))
+        return TrialResult(outcome, cpu=object())
+
+    workers = Workers(tmp_path, behavior)
+    workers.run(*map(trial, range(6)))
+    assert workers.seen == [[0], [1, 2, 3], [2, 3], [3], [4], [5]]
+
+
+@pytest.mark.parametrize(("is_local", "builds"), [(True, ["a", "b"]), (False, ["a", "a", "b", "a"])])
+def test_runs_on_this_machine_reuse_what_earlier_ones_have_computed(tmp_path, monkeypatch, is_local, builds):
+    built = []
+
+    def execute(each):
+        name = "aaba"[each.number]
+        assert once_per_search(("build", name), lambda: built.append(name) or name) == name
+        return TrialResult(each.outcome(verdict=Verdict.VALID), cache=each.cache)
+
+    monkeypatch.setattr(worker.os, "setpgid", lambda *ids: None)
+    monkeypatch.setattr(worker, "gc", SimpleNamespace(collect=lambda: None))
+    monkeypatch.setattr(worker, "_execute", execute)
+    workers = Workers(tmp_path, lambda each: copy_context().run(worker.execute_trial, each), 1, is_local=is_local)
+    workers.run(*map(trial, range(4)))
+    assert built == builds

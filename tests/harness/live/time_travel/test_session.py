@@ -247,7 +247,7 @@ def test_a_run_is_stopped_if_connecting_fails(
     monkeypatch.setattr(BackgroundRun, "connect", connect)
     monkeypatch.setattr(BackgroundRun, "interrupt", interrupt)
     with pytest.raises(error):
-        live_command.callback(experiment=None, join=None, debug=False, cluster="sim", results=str(tmp_path))
+        live_command.callback(experiment=None, join=None, cluster="sim", results=str(tmp_path))
     assert len(interrupted) == 1
 
 

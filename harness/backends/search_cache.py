@@ -1,0 +1,26 @@
+"""Lets the runs of one search reuse slow results that do not differ between them, such as a resolved compose file.
+
+The search gives each run the results of the earlier ones. They are never stored, because they may contain secrets.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextvars import ContextVar
+from typing import Any, Final, TypeVar
+
+T = TypeVar("T")
+
+SEARCH_CACHE: Final[ContextVar[dict[str, Any] | None]] = ContextVar("search cache", default=None)
+"""It is None outside a search."""
+
+
+def once_per_search(inputs: object, compute: Callable[[], T]) -> T:
+    """Calls `compute`, unless an earlier run of the same search has done so for equal `inputs`."""
+    cache, key = SEARCH_CACHE.get(), repr(inputs)
+    if cache is None:
+        return compute()
+    if key not in cache:
+        cache[key] = compute()
+    result: T = cache[key]
+    return result
