@@ -74,16 +74,21 @@ class ExitWatcher:
         self._accidents = accidents
         self._count_failures = count_failures
         self._logged_failures: Counter[str] = Counter()
+        """How many anomalies each node's log had when it was last read."""
         self._scanned: list[ServerExit] = []
+        """The exits after which the log has been read."""
         self._world = world
         self._monitor = monitor
         self._servers = [_Server(world, system, node, self._faulty_dependencies) for node in nodes]
         self._starting = False
         self._nemesis: list[Event] = []
         self._downtimes: list[Downtime] = []
+        """The periods in which a fault may keep a server down."""
         self._reported: list[ServerExit] = []
         self._quoted: set[tuple[str, str]] = set()
+        """Each node and error that `describe` has quoted."""
         self._failed_restarts: set[tuple[str, int | None]] = set()
+        """Each node that has failed to start, with the time at which its fault began to heal."""
         self.read_log: Callable[[str], Awaitable[str | None]] | None = None
         """Returns a node's whole log. An exit has only its last lines, which may be the end of a long stack trace."""
         self.on_failed_restart: Callable[[str, ServerExit], None] = lambda text, exited: None
@@ -109,7 +114,8 @@ class ExitWatcher:
         """Returns the nodes whose faults explain an exit, or None. While the cluster starts, none needs a fault.
 
         A service may notice a broken connection only when it next uses it, so a recent fault counts too."""
-        since_ns, disturbed = exited.earliest - RECENT_NS, set[str]()
+        since_ns = exited.earliest - RECENT_NS
+        disturbed: set[str] = set()
         for fault in fault_intervals(self._nemesis, FaultInterval):
             if fault.overlaps(since_ns, exited.time):
                 links = [link.split("->") for link in (*fault.names("cut"), *fault.names("links"))]
@@ -120,10 +126,9 @@ class ExitWatcher:
         return faulty if faulty or self._starting else None
 
     def _is_left_by_fault(self, exited: ServerExit) -> bool:
-        """Returns whether a fault should have started this server again, but was verified as healed too early.
+        """Returns whether a fault has caused this exit, but counts as healed and so will not start the server.
 
-        A server may exit over an impaired disk or a dead child after healing, and a start may fail just after it has
-        responded."""
+        A server may notice a disk error or a dead child late. Or it may respond after a restart, and then exit."""
         if self._is_failed_restart(exited):
             return True
         delayed = [each for each in self._downtimes if Effect.IMPAIRS_DISK in each.effects or each.kills_child]
@@ -133,6 +138,7 @@ class ExitWatcher:
         )
 
     def _is_failed_restart(self, exited: ServerExit) -> bool:
+        """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""
         covering = [period for period in self._downtimes if period.covers(exited)]
         return bool(covering) and not exited.expected and not any(period.caused(exited) for period in covering)
 

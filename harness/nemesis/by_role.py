@@ -7,6 +7,7 @@ role etcd. Kinds therefore need to know nothing about roles. A cluster of one ro
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import cached_property
@@ -35,18 +36,21 @@ class ByRole(KindWrapper):
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
         """The variants of random faults."""
-        roles = [role for role in self.chosen if role]
-        variants = {}
-        if not self.chosen or "" in self.chosen:
-            variants = {
-                name: each._replace(weight=each.weight * REPLICA_WEIGHT) for name, each in self.kind.variants.items()
-            }
-            if self._lacks_disks(self._cluster.replicas):
-                variants = {}
-            # An opt-in kind was usually written for the replicas.
-            if not getattr(self.kind, "replicas_only", is_opt_in(self.kind)):
-                roles += [role for role, nodes in self._cluster.tiers.items() if nodes[0] not in self._cluster.replicas]
-        return variants | self._variants_in(roles)
+        chosen_roles = [role for role in self.chosen if role]
+        if self.chosen and "" not in self.chosen:
+            return self._variants_in(chosen_roles)
+        return self._replica_variants() | self._variants_in([*chosen_roles, *self._default_roles()])
+
+    def _replica_variants(self) -> dict[str, Variant]:
+        if self._lacks_disks(self._cluster.replicas):
+            return {}
+        return {name: each._replace(weight=each.weight * REPLICA_WEIGHT) for name, each in self.kind.variants.items()}
+
+    def _default_roles(self) -> list[str]:
+        """Returns the supporting roles that get this kind of fault although the user has not named them."""
+        if getattr(self.kind, "replicas_only", is_opt_in(self.kind)):  # an opt-in kind is usually for the replicas
+            return []
+        return [role for role, nodes in self._cluster.tiers.items() if nodes[0] not in self._cluster.replicas]
 
     @cached_property
     def all_variants(self) -> Mapping[str, Variant]:
@@ -105,9 +109,11 @@ def by_role(
 
     Raises BadInput if one of them names a role that does not exist, or that its kind cannot target."""
     roles = list(dict.fromkeys(node.role for node in topology or ()))
-    entries = [entry.partition(IN_ROLE) for entry in requested]
-    for _, qualified, role in entries:
-        if qualified and role not in roles:
+    chosen: defaultdict[str, list[str]] = defaultdict(list)  # the roles of each kind, as for `ByRole.chosen`
+    for entry in requested:
+        name, separator, role = entry.partition(IN_ROLE)
+        chosen[name].append(role)
+        if separator and role not in roles:
             raise plugins.unknown("role", role, roles)
     if topology is not None and topology.sidecars:
         kinds = {
@@ -116,10 +122,9 @@ def by_role(
         }
     if topology is None or len(roles) == 1:
         return dict(kinds)
-    for name, qualified, role in entries:
-        if qualified and not ByRole(kinds[name], topology, (role,)).variants:
-            raise BadInput(f"{name} faults cannot target the role {role}: remove {name}{IN_ROLE}{role} from --nemesis.")
-    return {
-        name: ByRole(kind, topology, tuple(role for other, _, role in entries if other == name))
-        for name, kind in kinds.items()
-    }
+    for name, its_roles in chosen.items():
+        for role in its_roles:
+            if role and not ByRole(kinds[name], topology, (role,)).variants:
+                entry = f"{name}{IN_ROLE}{role}"
+                raise BadInput(f"{name} faults cannot target the role {role}: remove {entry} from --nemesis.")
+    return {name: ByRole(kind, topology, tuple(chosen[name])) for name, kind in kinds.items()}

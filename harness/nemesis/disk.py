@@ -97,13 +97,12 @@ class DiskFault:
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
-        return {
-            name: variant._replace(feature=APPLICATION if shape in CORRUPTIONS else None)
-            for shape, weight in _SHAPE_WEIGHTS.items()
-            for name, variant in target_variants(
-                MINORITY_WEIGHTS if shape in CORRUPTIONS else WEIGHTS, shape=shape, times=weight, stops=shape != SLOW
-            ).items()
-        }
+        variants: dict[str, Variant] = {}
+        for shape, weight in _SHAPE_WEIGHTS.items():
+            targets, feature = (MINORITY_WEIGHTS, APPLICATION) if shape in CORRUPTIONS else (WEIGHTS, None)
+            of_shape = target_variants(targets, shape=shape, times=weight, stops=shape != SLOW)
+            variants |= {name: variant._replace(feature=feature) for name, variant in of_shape.items()}
+        return variants
 
     def variant_effects(self, variant: str) -> Effects:
         return _effects(variant.rpartition("-")[0])

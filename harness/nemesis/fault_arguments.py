@@ -2,6 +2,9 @@
 
 `FaultKind.from_schedule` receives the details as they appear in a schedule file. These helpers give all kinds the same
 error messages: a BadInput without a final period, to which the caller adds the position in the file.
+
+A list of nodes may hold names ("n1"), Raft roles ("leader", "follower-1"), and the roles of a topology ("etcd"), which
+the code calls tiers. A Raft role can be limited to a tier or a replication group, as in "leader@shard-1".
 """
 
 from __future__ import annotations
@@ -22,7 +25,8 @@ from raftstorm.harness.toml_file import check_names as check_names
 FOLLOWER: Final = "follower-"
 KEY: Final = "key:"
 """Names a replication group by one of its keys, as in "leader@key:x"."""
-_POSITION: Final = re.compile(rf"({LEADER}|{FOLLOWER}[1-9]\d*)(?:@(.+))?")
+_RAFT_ROLE: Final = re.compile(rf"({LEADER}|{FOLLOWER}[1-9]\d*)(?:@(.+))?")
+"""Matches a Raft role and its scope, which is the tier or the replication group after the "@"."""
 EXACT: Final = "exact"
 """The variant that the history records for exact faults."""
 AFTER_EFFECTS: Final = "after_effects"
@@ -56,7 +60,8 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
     if len(set(value)) < len(value):
         raise BadInput(f"{name!r} names a node twice")
     named = tuple(node for word in value for node in _resolve(word, view))
-    if len(set(named)) < len(named) == len(value):
+    is_one_node_each = len(named) == len(value)  # a tier may overlap with the other entries
+    if is_one_node_each and len(set(named)) < len(named):
         raise NoTarget(f"{name!r} names the same node both by name and by role")
     return tuple(dict.fromkeys(named))
 
@@ -67,29 +72,33 @@ def roles(nodes: Sequence[str]) -> tuple[str, ...]:
 
 
 def target_names(view: ClusterView) -> list[str]:
-    """Returns everything that may stand in a list of nodes. A role of the topology stands for all its nodes."""
+    """Returns everything that may stand in a list of nodes. A tier stands for all its nodes."""
     return list(dict.fromkeys([*view.nodes, *roles(view.replicas), *view.tiers]))
 
 
 def is_target(word: object, view: ClusterView) -> bool:
     """Returns whether a word may stand in a list of nodes. Whether its group exists shows only during the run."""
-    position = _POSITION.fullmatch(word) if isinstance(word, str) else None
-    if position is None:
-        return word in target_names(view)
-    return word in target_names(view) or position[1] in roles(view.tiers.get(position[2], view.replicas))
+    if word in target_names(view):
+        return True
+    match = _RAFT_ROLE.fullmatch(word) if isinstance(word, str) else None
+    if match is None:
+        return False
+    raft_role, scope = match.groups()
+    return raft_role in roles(view.tiers.get(scope, view.replicas))
 
 
 def named_groups(details: object) -> Iterator[str | None]:
-    """Yields the group after each role such as "leader@shard-1" in a fault's details, and None for a bare role."""
+    """Yields the scope of each Raft role in a fault's details: "shard-1" for "leader@shard-1", None for "leader"."""
     if isinstance(details, Mapping | list | tuple):
         for part in details.values() if isinstance(details, Mapping) else details:
             yield from named_groups(part)
-    elif isinstance(details, str) and (position := _POSITION.fullmatch(details)):
-        yield position[2]
+    elif isinstance(details, str) and (match := _RAFT_ROLE.fullmatch(details)):
+        _, scope = match.groups()
+        yield scope
 
 
 def is_tier(name: str, view: ClusterView) -> bool:
-    """Returns whether the name in "leader@NAME" is that of a role, and not that of a replication group."""
+    """Returns whether the name in "leader@NAME" is that of a tier, and not that of a replication group."""
     return name in view.tiers and name not in view.groups
 
 
@@ -109,21 +118,33 @@ def role_of(node: str, leader: str, nodes: Sequence[str], leaders: Sequence[str]
 
 
 def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:
+    """Returns the nodes that one entry of a list stands for. Raises NoTarget or BadInput."""
     if word in view.nodes:
         return (word,)
-    role, _, group = word.partition("@")
-    if word in view.tiers and role not in roles(view.replicas):
+    raft_role, _, scope = word.partition("@")
+    if word in view.tiers and raft_role not in roles(view.replicas):
         return view.tiers[word]
-    if is_tier(group, view):
-        view = view.in_role(group)
-        if not view.replicas and not any(node.reports_leader for node in view.topology or () if node.role == group):
-            raise BadInput(f"the leader of {group} is unknown: add that role to the client's leader_commands")
-    else:
-        view = (select_group(group, view) if group else view).members_only()
+    return _nodes_with_role(raft_role, _view_of_scope(scope, view))
+
+
+def _view_of_scope(scope: str, view: ClusterView) -> ClusterView:
+    """Narrows a view to a tier or a replication group. An empty scope leaves it as it is."""
+    if not is_tier(scope, view):
+        return (select_group(scope, view) if scope else view).members_only()
+    tier = view.in_role(scope)
+    reports_leader = any(node.reports_leader for node in tier.topology or () if node.role == scope)
+    if not tier.replicas and not reports_leader:
+        raise BadInput(f"the leader of {scope} is unknown: add that role to the client's leader_commands")
+    return tier
+
+
+def _nodes_with_role(raft_role: str, view: ClusterView) -> tuple[str, ...]:
     leader, replicas = known_leader(view), view.replicas or view.nodes
-    found = tuple(node for node in replicas if role_of(node, leader, replicas, view.leaders) == role)
-    if not found or (view.several_leaders and role != LEADER and found[0] in view.leaders):
-        raise NoTarget(f"there is no {role}" + (f" in the group {view.group}" if view.group else ""))
+    found = tuple(node for node in replicas if role_of(node, leader, replicas, view.leaders) == raft_role)
+    if view.several_leaders and raft_role != LEADER:  # another leader is no follower
+        found = tuple(node for node in found if node not in view.leaders)
+    if not found:
+        raise NoTarget(f"there is no {raft_role}" + (f" in the group {view.group}" if view.group else ""))
     return found
 
 
@@ -170,12 +191,16 @@ def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
     if not isinstance(value, Sequence) or isinstance(value, str) or not value:
         raise BadInput("'links' takes a list of pairs of nodes, each a sender and a receiver")
     for pair in value:
-        # With several leaders, all links of a role can only be written as that role paired with every node.
+        # With several leaders, a schedule cannot number the followers, so it pairs "leader" with every node's name.
+        # One such pair resolves to the same node twice, which is no error.
         with suppress(NoTarget) if view.groups or view.several_leaders else nullcontext():
             node_list(pair, "links", view)
     if any(len(pair) != 2 for pair in value):
         raise BadInput("each of the 'links' takes two different nodes, a sender and a receiver")
-    if not (found := frozenset().union(*(one_way(*(_resolve(word, view) for word in pair)) for pair in value))):
+    found: frozenset[Link] = frozenset()
+    for sender, receiver in value:
+        found |= one_way(_resolve(sender, view), _resolve(receiver, view))
+    if not found:
         raise NoTarget("'links' names the same node both by name and by role")
     return found
 

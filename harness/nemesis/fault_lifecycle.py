@@ -266,9 +266,8 @@ class FaultLifecycle:
             if await self._try_to_inject(rng) or self._command.once or self._attempts == MAX_ATTEMPTS:
                 return
             await self._context.world.sleep(POLL_INTERVAL_S)
-            if self._given_up.is_set() or (
-                (self._end_requested.done() or poll == MAX_TARGET_POLLS) and not self._is_needed()
-            ):
+            is_late = self._end_requested.done() or poll == MAX_TARGET_POLLS
+            if self._given_up.is_set() or (is_late and not self._is_needed()):
                 return
             if poll % POLLS_PER_VARIANT == 0 and self._is_random:
                 self._variant = variants.next()
@@ -286,7 +285,8 @@ class FaultLifecycle:
         keys = [group.removeprefix(KEY) for group in self._groups if group and group.startswith(KEY)]
         if keys and self._context.locate is not None:
             await self._context.locate(keys)
-        if (roles := {self._role, *self._groups} - {"", None}) and self._context.find_leaders is not None:
+        roles = {self._role, *self._groups} - {"", None}
+        if roles and self._context.find_leaders is not None:
             await self._context.find_leaders(roles, self._context.get_view())
         self._view = self._context.get_view()
         try:
@@ -305,7 +305,8 @@ class FaultLifecycle:
 
     def _choose_group(self, view: ClusterView, rng: Random) -> ClusterView:
         """A bare "leader" or "follower-1" refers to the one group that the fault names, or else to a random one."""
-        if len(named := [group for group in self._groups if group and not is_tier(group, view)]) == 1:
+        named = [group for group in self._groups if group and not is_tier(group, view)]
+        if len(named) == 1:
             return select_group(named[0], view)
         return choose_leader(view, rng) if self._command.exact is None or None in self._groups else view
 
@@ -402,9 +403,8 @@ class FaultLifecycle:
             entry.ok(evidence.details)
             return
         self.heal_error = evidence.reason or "it is still in force"
-        (entry.info if evidence.details.get("control") else entry.fail)(
-            f"not-lifted: {self.heal_error}", evidence.details
-        )
+        record = entry.info if evidence.details.get("control") else entry.fail
+        record(f"not-lifted: {self.heal_error}", evidence.details)
 
     async def _end_repeatedly(self, injection: Injection) -> Evidence:
         evidence = await self._end_once(injection)

@@ -106,10 +106,13 @@ class ProcessFault:
         if flag(details, CHILD):
             return KillChild(require_free(node_set(details, "nodes", view), view))
         named = details.get("nodes")
-        sidecars = tuple(name for name in self.sidecars if isinstance(named, list | tuple) and name in named)
-        if sidecars:
-            details = {"nodes": [name for name in details["nodes"] if name not in sidecars]}
-        nodes = () if sidecars and not details["nodes"] else node_set(details, "nodes", view)
+        if not isinstance(named, list | tuple):
+            named = ()  # `node_set` reports that
+        sidecars = tuple(name for name in self.sidecars if name in named)
+        if not sidecars:
+            return self.injection(require_free(node_set(details, "nodes", view), view))
+        others = [name for name in named if name not in sidecars]
+        nodes = node_set({"nodes": others}, "nodes", view) if others else ()
         return self.injection(require_free((*nodes, *sidecars), view))
 
     def to_schedule(self, value: Mapping[str, Any]) -> Mapping[str, Any]:

@@ -70,7 +70,8 @@ def without_leader(variant: str) -> str:
     """Returns what a variant amounts to in a system that has no leader: "isolate-leader" is "isolate-one"."""
     name, separator, role = variant.partition(IN_ROLE)
     shape, dash, target = name.rpartition("-")
-    return shape + dash + {LEADER: ONE, DEPOSED: ONE, FOLLOWERS: MAJORITY}.get(target, target) + separator + role
+    target = {LEADER: ONE, DEPOSED: ONE, FOLLOWERS: MAJORITY}.get(target, target)
+    return f"{shape}{dash}{target}{separator}{role}"
 
 
 def choose_nodes(target: str, view: ClusterView, rng: Random) -> tuple[str, ...]:

@@ -153,20 +153,18 @@ class ShellPackets:
         return affected_evidence(await gather(self._world, counts, name="count"))
 
     async def _verify(self, fault: str, links: Sequence[Link]) -> Evidence:
-        expected = {link: self._total_impairment(link) for link in links}
-        measured = await self._measure(self._active[fault], expected)
+        """Measures a fault's effects on the links where no other fault hides them."""
+        own, total = self._active[fault], {link: self._total_impairment(link) for link in links}
+        measured = await self._measure(own, total)
         cut = await self._cut(link for link in links if not measured[link]["answered"])
-        clogged = [link for link in links if expected[link].clogged and not self._active[fault][link].clogged]
+        clogged = [link for link in links if total[link].clogged and not own[link].clogged]
         open_links = [link for link in links if link not in cut and link not in clogged]
-        corrupting = [link for link in open_links if self._active[fault][link].corrupt and not expected[link].clogged]
+        corrupting = [link for link in open_links if own[link].corrupt and not total[link].clogged]
         checksum_errors = await self._new_checksum_errors(fault, {link.target for link in corrupting})
         hidden = {"cut": [link.label for link in cut], "clogged": [link.label for link in clogged]}
         details = {"links": by_link(measured), "checksum_errors": checksum_errors, **hidden}
-        errors = [
-            f"{link.label} {error}"
-            for link in open_links
-            if (error := missing_effect(measured[link], self._active[fault][link], expected[link]))
-        ]
+        missing = {link: missing_effect(measured[link], own[link], total[link]) for link in open_links}
+        errors = [f"{link.label} {error}" for link, error in missing.items() if error]
         if not open_links:
             errors.append("other faults cut or clog all of these links")
         shown = {name: value for name, value in details.items() if value}

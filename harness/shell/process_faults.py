@@ -63,21 +63,32 @@ class ShellProcesses(NodeCapability):
 
     async def _stop(self, node: Node) -> Details:
         """Like `docker stop`, signals only the main process, which is responsible for its children."""
-        pid, declared = await running_pid(self._system, node), traits(self._system)
-        name, grace_s = (None, None) if node.server is None else node.server.stop_settings
-        name = name or declared.stop_signal
-        grace_s = declared.stop_grace_period_s if grace_s is None else grace_s
-        start_ns = self._world.now()
+        pid = await running_pid(self._system, node)
+        name, grace_s = self._stop_settings(node)
         short_name = name.upper().removeprefix("SIG")
-        if not (node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name)):
+        start_ns = self._world.now()
+        is_ignored = node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name)
+        if not is_ignored:
             await run(node, f"kill -{shlex.quote(short_name)} {pid}")
         sent_ns, signalled = self._world.now(), took_effect(self._world, start_ns)
-        while (alive := await process_state(node, pid) != GONE) and self._world.now() < sent_ns + grace_s * 1e9:
-            await self._world.sleep(POLL_INTERVAL_S)
+        has_exited = await self._exits_by(node, pid, sent_ns + grace_s * 1e9)
         waited_s = round((self._world.now() - sent_ns) / 1e9, 3)
-        if alive:
+        if not has_exited:
             await _kill_process(node, pid)
-        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: alive, **signalled}
+        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: not has_exited, **signalled}
+
+    def _stop_settings(self, node: Node) -> tuple[str, float]:
+        """Returns the signal and the grace period. A container's own settings override the system's."""
+        declared = traits(self._system)
+        name, grace_s = (None, None) if node.server is None else node.server.stop_settings
+        return name or declared.stop_signal, declared.stop_grace_period_s if grace_s is None else grace_s
+
+    async def _exits_by(self, node: Node, pid: int, deadline_ns: float) -> bool:
+        while await process_state(node, pid) != GONE:
+            if self._world.now() >= deadline_ns:
+                return False
+            await self._world.sleep(POLL_INTERVAL_S)
+        return True
 
     async def _start(self, node: Node) -> Details:
         """Starts the server, unless an earlier attempt already did."""

@@ -18,7 +18,7 @@ _POLL_S: Final = 0.02
 
 def state_command(pid: int) -> str:
     """Returns a command that prints a process's state letter (R, S, T, ...), or nothing if it is gone."""
-    # A paused entrypoint script is in state t, because the clock launcher traces it.
+    # A paused entrypoint script is in state t, because the clock launcher traces it. So every t becomes T first.
     return f"sed -n 'y/t/T/; s/^STaTe:[[:space:]]*\\(.\\).*/\\1/p' /proc/{pid}/status 2>/dev/null"
 
 
@@ -40,10 +40,11 @@ async def is_ignored_by_pid_1(node: Node, pid: int, name: str) -> bool:
     number = name if name.isdecimal() else f"$(bash -c 'kill -l \"$0\"' {shlex.quote(name)})"
     masks = f"awk '/^Sig(Cgt|Blk)/ {{print $2}}' /proc/{pid}/status"
     fields = (await run(node, f"echo {number} $({masks}) $(cat /proc/{pid}/wchan)")).split()
-    if len(fields) != 4 or int(fields[0]) == _SIGKILL:
+    if len(fields) != 4:  # the process has just exited
         return False
-    is_handled = (int(fields[1], 16) | int(fields[2], 16)) >> (int(fields[0]) - 1) & 1
-    return not is_handled and "sigtimedwait" not in fields[3]
+    signal_number, blocked, caught, waits_in = int(fields[0]), int(fields[1], 16), int(fields[2], 16), fields[3]
+    is_handled = (blocked | caught) & (1 << (signal_number - 1))
+    return signal_number != _SIGKILL and not is_handled and "sigtimedwait" not in waits_in
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:

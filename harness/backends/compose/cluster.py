@@ -1,4 +1,9 @@
-"""A Docker cluster whose servers are the services of a compose project."""
+"""A Docker cluster whose servers are the services of a compose project.
+
+Each node is two containers. The *holder* runs raftstorm's node image, owns the network and process namespaces, and
+executes the faults. The service's own container joins those namespaces, so its image needs no tools. A *supporting*
+service gets no faults, and is an ordinary container. A *closed* service may not connect to anything outside the stack.
+"""
 
 from __future__ import annotations
 
@@ -101,7 +106,6 @@ class ComposeCluster(DockerCluster):
         self._containers: dict[str, ServiceContainer] = {}
         connected = [each for name, each in project.services.items() if name != project.client and not each.offline]
         self._closed = [each.name for each in connected if not each.network_of and (block_outbound or each.internal)]
-        """The services whose network namespace has no way out."""
         self._open = [each for each in connected if (each.network_of or each.name) not in self._closed]
         self._holders: dict[str, ServiceContainer] = {}
         """The holders of the closed services. A supporting service has one only then."""
@@ -110,8 +114,10 @@ class ComposeCluster(DockerCluster):
         self._failed_logs: dict[str, bytes] | None = None
         """The logs after a failed start, which removes the containers."""
         self._main_ports = {node.name: self._main_port(node) for node in self._topology}
-        chosen = probe is None or any(entry.clients for entry in project.selected.values())
-        self._candidates = {} if chosen else {node.name: self._candidate_ports(node) for node in self._topology}
+        self._candidates: dict[str, list[int]] = {}
+        """The ports on which to try the client, unless the user has said where clients connect."""
+        if probe is not None and not any(entry.clients for entry in project.selected.values()):
+            self._candidates = {node.name: self._candidate_ports(node) for node in self._topology}
 
     def images(self) -> dict[str, dict[str, Any]]:
         used = {name: image_record(self._project.services[name].image, image) for name, image in self._images.items()}
@@ -232,15 +238,17 @@ class ComposeCluster(DockerCluster):
         jobs = {name: LONG_TIMEOUT_S for name in unknown if may_be_job(name, project.services, nodes)}
         jobs |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
         doubtful = doubtful_nodes(project, self._topology) if self._probe else set()
-        doubtful = {name for name in doubtful if not project.services[name].restart_policy.on_success}
+        may_finish = {name for name in doubtful if not project.services[name].restart_policy.on_success}
         startup = Startup(
-            self._containers, nodes, timeout_s, self._on_start, jobs=jobs, doubtful=doubtful, notify=self._notify
+            self._containers, nodes, timeout_s, self._on_start, jobs=jobs, doubtful=may_finish, notify=self._notify
         )
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(startup.run())
                 if self._probe is not None:
-                    containers = self._containers | {n: self._holders[n] for n in self._closed if n not in nodes}
+                    # The address of a closed supporting service is that of its holder.
+                    holders = {name: self._holders[name] for name in self._closed if name not in nodes}
+                    containers = self._containers | holders
                     observer = Observer(project, self._topology, containers, nodes, self._candidates, self._probe)
                     tasks.create_task(observer.check(startup))
         except ExceptionGroup as errors:

@@ -208,7 +208,8 @@ class ServiceContainer:
             with suppress(docker.errors.DockerException, OSError):  # streams over SSH cannot be closed
                 stream.close()
             stream._response.close()  # type: ignore[attr-defined]  # the SDK leaves it open, and with it the socket
-        stdout, stderr = (b"".join(chunk[i] or b"" for chunk in chunks).decode(errors="replace") for i in (0, 1))
+        stdout = b"".join(output or b"" for output, _ in chunks).decode(errors="replace")
+        stderr = b"".join(errors or b"" for _, errors in chunks).decode(errors="replace")
         return CommandResult(state["ExitCode"], stdout, stderr)
 
     async def call(self, action: str, request: Callable[[], T]) -> T:

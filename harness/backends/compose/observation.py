@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
@@ -36,6 +37,8 @@ LONG_TIMEOUT_S: Final = 20.0
 
 @dataclass
 class Observer:
+    """Watches a starting stack. A *group* is the nodes of one role whose names differ only in a number."""
+
     project: Project
     topology: Topology
     containers: Mapping[str, ServiceContainer]
@@ -46,56 +49,82 @@ class Observer:
 
     def __post_init__(self) -> None:
         self._guess = {name: self.nodes[name].layout.client_port for name in self.topology.client_nodes}
-        self._marked = any(node.connection_guessed for node in self.topology)
+        """The port that each node is believed to serve clients on."""
+        self._is_guess_weak = any(node.connection_guessed for node in self.topology)
         self._doubtful = doubtful_nodes(self.project, self.topology)
+        """The nodes that may turn out to be jobs or tools."""
         self._groups: dict[tuple[str, str], list[str]] = {}
-        """The nodes by role and numbered name. One that works speaks for all, as followers may reject the client."""
+        """One node that works speaks for its group, because followers may reject the client."""
         for node in self.topology:
             self._groups.setdefault((node.role, stem(node.name)), []).append(node.name)
         self._sockets = dict.fromkeys(self.nodes, Sockets())
         self._results: dict[tuple[str, int], ProbeResult] = {}
+        """What the client has met on each node and port."""
         self._exits: dict[str, int | None] = {}
 
     async def check(self, startup: Startup) -> None:
         """Returns if the guesses hold, or if the client works nowhere. Otherwise raises WrongGuess."""
-        others = any(port != self._guess.get(name) for name, ports in self.candidates.items() for port in ports)
-        serving = sum(names[0] in self._guess for names in self._groups.values())
-        if not (others or self._doubtful or self.project.guessed or (self.candidates and serving > 1)):
+        if not self._has_open_questions():
             return
         await startup.wait_started()
         await self._watch(startup)
-        jobs = [name for names in self._groups.values() if all(self._exits[n] == 0 for n in names) for name in names]
-        findings = dict.fromkeys(self._doubtful.intersection(jobs), "a job, which exited with code 0")
+        outsiders = dict.fromkeys(self._jobs(), "a job, which exited with code 0")
         working = self._working()
-        ports = self._choose_ports(working) or {n: port for n, port in self._guess.items() if n not in findings}
+        ports = self._choose_ports(working)
+        if not ports:
+            ports = {name: port for name, port in self._guess.items() if name not in outsiders}
         if working and self.project.application is None:  # an application's services may talk only under load
-            findings = await self._find_outsiders(ports) | findings
+            outsiders = await self._find_outsiders(ports) | outsiders
         joining = await self._find_members() if working else []
         # A server may log what it was sent on the wrong port as an error, which must not count against it.
-        disturbed = any(port != self._guess.get(name) for name, port in self._results)
-        if findings or joining or ports != self._guess or (working and disturbed):
-            raise self._correction(ports, findings, joining)
+        tried_other_ports = any(port != self._guess.get(name) for name, port in self._results)
+        if outsiders or joining or ports != self._guess or (working and tried_other_ports):
+            raise self._correction(ports, outsiders, joining)
+
+    def _has_open_questions(self) -> bool:
+        if self._doubtful or self.project.guessed:
+            return True
+        has_other_ports = any(set(ports) - {self._guess.get(name)} for name, ports in self.candidates.items())
+        serving_groups = [names for names in self._groups.values() if names[0] in self._guess]
+        return has_other_ports or (bool(self.candidates) and len(serving_groups) > 1)
+
+    def _jobs(self) -> list[str]:
+        """Returns the doubtful nodes whose whole group has exited with code 0."""
+        finished = [names for names in self._groups.values() if all(self._exits[name] == 0 for name in names)]
+        return [name for names in finished for name in names if name in self._doubtful]
 
     async def _watch(self, startup: Startup) -> None:
         """Probes until the guess works, the client has worked elsewhere for a while, or nothing will work."""
-        began, working_s, starting_s = time.monotonic(), 0.0, 0.0
+        began = working_since = started_since = time.monotonic()
         while True:
-            elapsed_s = time.monotonic() - began
+            now = time.monotonic()
             await self._inspect()
-            if startup.done or elapsed_s > TIMEOUT_S:
-                await self._try(elapsed_s > (TIMEOUT_S if self._marked or self._working() else LONG_TIMEOUT_S))
-            working = self._working()
-            working_s, starting_s = working_s if working else elapsed_s, starting_s if startup.done else elapsed_s
-            failing = [names for names in self._groups.values() if self._fails(names)]
-            if working and not await self._may_be_job(elapsed_s - working_s):
-                timeout_s = TIMEOUT_S if all(map(self._seems_misjudged, failing)) else LONG_TIMEOUT_S
-                restarts = 0 in self._exits.values() or await self._find_members()
-                if (elapsed_s - working_s > timeout_s) if failing else (startup.done or restarts):
+            if startup.done or now - began > TIMEOUT_S:
+                patience_s = TIMEOUT_S if self._is_guess_weak or self._working() else LONG_TIMEOUT_S
+                await self._try(elsewhere=now - began > patience_s)
+            if not startup.done:
+                started_since = now
+            if not self._working():
+                working_since = now
+                is_client_broken = ProbeResult.BROKEN in self._results_of_guess()
+                if now - started_since > 2 * (TIMEOUT_S if is_client_broken else LONG_TIMEOUT_S):
                     return
-            broken = ProbeResult.BROKEN in (self._results.get(each) for each in self._guess.items())
-            if not working and elapsed_s - starting_s > (2 * TIMEOUT_S if broken else 2 * LONG_TIMEOUT_S):
+            elif await self._has_seen_enough(now - working_since, startup):
                 return
             await asyncio.sleep(POLL_INTERVAL_S)
+
+    async def _has_seen_enough(self, working_s: float, startup: Startup) -> bool:
+        """Returns whether to stop probing, now that the client has worked somewhere for `working_s`."""
+        if await self._may_be_job(working_s):
+            return False
+        failing = [names for names in self._groups.values() if self._fails(names)]
+        if failing:
+            return working_s > (TIMEOUT_S if all(map(self._seems_misjudged, failing)) else LONG_TIMEOUT_S)
+        # A finished job or a further member means that the stack starts again, so its start-up need not end.
+        return startup.done or 0 in self._exits.values() or bool(await self._find_members())
+
+    def _results_of_guess(self) -> list[ProbeResult | None]:
+        return [self._results.get((name, port)) for name, port in self._guess.items()]
 
     async def _inspect(self) -> None:
         sockets = await gather_all([read_sockets(node) for node in self.nodes.values()])
@@ -104,18 +133,22 @@ class Observer:
             may_end = name in self._doubtful and not self.project.services[name].restart_policy.on_success
             self._exits[name] = await self.containers[name].exit_code() if may_end else None
 
-    async def _try(self, elsewhere: bool) -> None:
-        """Runs the client against the guessed ports, and against the others of the groups that need one."""
+    async def _try(self, *, elsewhere: bool) -> None:
+        """Runs the client against the guessed ports. With `elsewhere`, groups that fail get their other ports too."""
         working, trials = self._working(), []
         for names in self._groups.values():
-            searching = elsewhere and (self._fails(names) or not working)
-            if working.keys().isdisjoint(names) or searching:
+            is_searching = elsewhere and (self._fails(names) or not working)
+            if working.keys().isdisjoint(names) or is_searching:
                 for name in names:
-                    ports = {self._guess.get(name), *(self.candidates.get(name, ()) if searching else ())}
+                    ports = self._ranked_ports(name) if is_searching else {self._guess.get(name)}
                     trials += [(name, port) for port in self._sockets[name].listening if port in ports]
         trials = [trial for trial in trials if self._results.get(trial) is not ProbeResult.WORKS]
-        results = await asyncio.gather(*(self.probe(self._at(*trial)) for trial in trials))
-        self._results |= zip(trials, results, strict=True)
+        results = await asyncio.gather(*(self.probe(self._at(name, port)) for name, port in trials))
+        self._results.update(zip(trials, results, strict=True))
+
+    def _ranked_ports(self, name: str) -> list[int]:
+        guessed = [self._guess[name]] if name in self._guess else []
+        return [*guessed, *self.candidates.get(name, ())]
 
     def _at(self, name: str, port: int) -> Node:
         node = self.nodes[name]
@@ -124,22 +157,26 @@ class Observer:
 
     def _working(self) -> dict[str, int]:
         """Returns the best port on which the client works, for each node that has one."""
-        works = [trial for trial, result in self._results.items() if result is ProbeResult.WORKS]
-        ranked = [(n, port) for n in self.nodes for port in (self._guess.get(n), *self.candidates.get(n, ()))]
-        return {name: port for name, port in reversed(ranked) if port and (name, port) in works}
+        working: dict[str, int] = {}
+        for name in self.nodes:
+            for port in self._ranked_ports(name):
+                if self._results.get((name, port)) is ProbeResult.WORKS:
+                    working.setdefault(name, port)
+        return dict(reversed(working.items()))  # of two equally large roles, the later one is chosen
 
     def _fails(self, names: Sequence[str]) -> bool:
         """Returns True for a running group that should serve clients, but does not on the guessed ports."""
         results = [self._results.get((name, self._guess[name])) for name in names if name in self._guess]
-        guess_works = ProbeResult.WORKS in (self._results.get(each) for each in self._guess.items())
+        guess_works = ProbeResult.WORKS in self._results_of_guess()
         serves = ProbeResult.WORKS in results or (guess_works and ProbeResult.REJECTS in results)
         return bool(results) and not serves and any(self._exits[name] is None for name in names)
 
     def _seems_misjudged(self, names: Sequence[str]) -> bool:
+        """Returns True if a failing group is more likely to have another port than to be slow to start."""
         name = next(name for name in names if name in self._guess)
         listening, port = self._sockets[name].listening, self._guess[name]
         unrelated = port not in (*listening, *find_ports(self.project, name).listed)
-        return bool(listening) and (self._marked or unrelated)
+        return bool(listening) and (self._is_guess_weak or unrelated)
 
     async def _may_be_job(self, waited_s: float) -> bool:
         """Returns True while a node that listens on no port may yet start to, or finish."""
@@ -149,20 +186,26 @@ class Observer:
 
     def _choose_ports(self, working: Mapping[str, int]) -> dict[str, int]:
         """Returns the nodes that clients should connect to, with their ports."""
-        if not self.candidates:
+        if not self.candidates or not working:
             return {}
-        ports, roles = dict[str, int](), self.project.roles
-        guessed_roles = {roles[name] for name in working if name in self._guess}
-        best = max((roles[name] for name in working), key=[*roles.values()].count, default="")
+        roles = self.project.roles
+        serving_roles = {roles[name] for name in working if name in self._guess}
+        if not serving_roles:  # the guess was wrong altogether, so take the largest role that works
+            sizes = Counter(roles.values())
+            serving_roles = {max((roles[name] for name in working), key=sizes.__getitem__)}
+        ports: dict[str, int] = {}
         for (role, _), names in self._groups.items():
             found = [working[name] for name in names if name in working]
             if names[0] in self._guess and not self._fails(names):
                 ports |= {name: self._guess[name] for name in names if name in self._guess and self._exits[name] != 0}
-            elif found and role in (guessed_roles or {best}):
-                for name in names:
-                    own = [port for port in self.candidates[name] if port in self._sockets[name].listening]
-                    ports[name] = working.get(name) or (found[0] if found[0] in own or not own else own[0])
-        return ports if working else {}
+            elif found and role in serving_roles:
+                ports |= {name: working.get(name) or self._port_like(found[0], name) for name in names}
+        return ports
+
+    def _port_like(self, port: int, name: str) -> int:
+        """Returns the port that works on another node of the group, unless this node listens only on others."""
+        own = [each for each in self.candidates[name] if each in self._sockets[name].listening]
+        return own[0] if own and port not in own else port
 
     async def _address(self, name: str) -> str:
         if name in self.nodes:
@@ -171,23 +214,26 @@ class Observer:
         return str(next((network["IPAddress"] for network in networks.values()), ""))
 
     async def _find_outsiders(self, serving: Mapping[str, int]) -> dict[str, str]:
-        """Returns the nodes that are not part of the cluster, with the reasons.
-
-        One that listens may get traffic only under load, so it stays if it has siblings or another node names it."""
-        services, reasons = self.project.services, {}
+        """Returns the nodes that are not part of the cluster, with the reasons."""
+        reasons = {}
         for name in sorted(self._doubtful - set(serving)):
-            own, address = self._sockets[name], await self._address(name)
-            others = [other for other in self.nodes if other != name]
-            named = any(name in needs(services[other], services) for other in others)
-            if (own.listening and (named or len(self._groups[self.project.roles[name], stem(name)]) > 1)) or any(
-                address in self._sockets[other].dialed for other in others
-            ):
+            own, others = self._sockets[name], [other for other in self.nodes if other != name]
+            if await self._is_needed(name, others):
                 continue
             if own.contacted.isdisjoint([await self._address(other) for other in others]):
                 reasons[name] = "it exchanges no traffic with the cluster"
             elif own.listening and own.dialed and not any(self._same_image(name, other) for other in others):
                 reasons[name] = "a tool, since no node connects to it"
         return reasons
+
+    async def _is_needed(self, name: str, others: Sequence[str]) -> bool:
+        """Returns True if another node has connected to this one, or may do so under load."""
+        services, address = self.project.services, await self._address(name)
+        if any(address in self._sockets[other].dialed for other in others):
+            return True
+        is_named = any(name in needs(services[other], services) for other in others)
+        has_siblings = len(self._groups[self.project.roles[name], stem(name)]) > 1
+        return bool(self._sockets[name].listening) and (is_named or has_siblings)
 
     def _same_image(self, one: str, other: str) -> bool:
         return repository(self.project.services[one]) == repository(self.project.services[other])
@@ -198,18 +244,14 @@ class Observer:
         return [name for name in self.project.guessed if await self._address(name) in dialed]
 
     def _correction(self, ports: Mapping[str, int], outsiders: Mapping[str, str], joining: Sequence[str]) -> WrongGuess:
-        roles = {name: role for name, role in self.project.roles.items() if name not in outsiders}
+        """Returns the error that starts the stack again, with what was observed as its `--services`."""
         selection, changes = [], [f"{name} gets no faults: {reason}" for name, reason in outsiders.items()]
-        unsure = [node.name for node in self.topology if "role" in node.guessed]
         inferred = {node.name: node.client_ports[0] for node in self.topology if node.client_ports}
-        for name, role in roles.items():
-            # Nodes that were taken for one role are several if some were no members, or serve no clients.
-            alike = [other for other, its_role in self.project.roles.items() if its_role == role]
-            split = self.candidates and len({(other in ports, other in outsiders) for other in alike}) > 1
-            given = self.project.selected.get(name, Selector(name)).role
-            stated = given or (stem(name) if split else role if name in unsure else None)
+        for name in self.project.roles:
+            if name in outsiders:
+                continue
             port = None if inferred.get(name) == ports.get(name) else ports.get(name)
-            selection.append(Selector(name, stated, name in ports, port))
+            selection.append(Selector(name, self._role_to_state(name, ports, outsiders), name in ports, port))
             if name in ports and ports[name] != self._guess.get(name):
                 changes.append(f"the client works on {name}:{ports[name]}")
             elif name in self._guess and name not in ports:
@@ -217,3 +259,15 @@ class Observer:
         changes += [f"{name} gets faults: nodes connect to it" for name in joining]
         entries = [*map(str, selection), *joining, *(f"-{name}" for name in self.project.excluded)]
         return WrongGuess(changes, entries, outsiders)
+
+    def _role_to_state(self, name: str, ports: Mapping[str, int], outsiders: Mapping[str, str]) -> str | None:
+        """Returns a node's role for `--services`, or None if it would be inferred correctly again."""
+        if given := self.project.selected.get(name, Selector(name)).role:
+            return given
+        role = self.project.roles[name]
+        alike = [other for other, its_role in self.project.roles.items() if its_role == role]
+        behaviours = {(other in ports, other in outsiders) for other in alike}
+        if self.candidates and len(behaviours) > 1:  # what was taken for one role is several
+            return stem(name)
+        is_guessed = any(node.name == name and "role" in node.guessed for node in self.topology)
+        return role if is_guessed else None

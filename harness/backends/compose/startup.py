@@ -114,8 +114,10 @@ class Startup:
         self._plan_check(name)
 
     def _plan_check(self, name: str) -> None:
-        """If another service waits for the result, checks are as rare as Docker's. A file may rely on that: the first
-        start of the postgres image runs a temporary server, which passes `pg_isready`."""
+        """Sets the time of the next health check, if another service waits for its result.
+
+        Such checks are as rare as Docker's, because a file may rely on that. For example, the first start of the
+        postgres image runs a temporary server, which passes `pg_isready`."""
         if (name, HEALTHY) in self._awaited:
             now_s = time.monotonic()
             self._next_check_s[name] = now_s + self._containers[name].health_interval_s(now_s - self._started_s[name])
@@ -124,24 +126,26 @@ class Startup:
         container, began = self._containers[name], time.monotonic()
         timeout_s = max(self._timeout_s, container.health_deadline_s if container.has_health_check else 0)
         restarts = MAX_RESTARTS if name in self._nodes and container.service.restart_policy.on_failure else 0
+        may_finish = name not in self._nodes or name in self._doubtful
         while True:
             code, elapsed_s = await container.exit_code(), time.monotonic() - began
             if code is None:
-                if not (problem := await self._not_ready(name)):
+                problem = await self._not_ready(name)
+                if problem is None:
                     return
                 # A hook that is still being repeated has its own timeout, and the better explanation.
-                if elapsed_s > timeout_s * (1 if all(hook.done() for hook in self._hooks) else 2):
+                awaits_hook = not all(hook.done() for hook in self._hooks)
+                if elapsed_s > (2 * timeout_s if awaits_hook else timeout_s):
                     raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
-            elif code == 0 and (name not in self._nodes or name in self._doubtful):
+            elif code == 0 and may_finish:
                 return
-            elif code == 0 and len(self._nodes) > 1 and not restarts:
-                raise await self._error(name, "exited with code 0; if it is a job, remove it from --services")
             elif restarts:
                 await asyncio.sleep(MAX_RESTARTS - restarts)
                 restarts -= 1
                 await self._start(name)
             else:
-                raise await self._error(name, f"exited with code {code}")
+                advice = "; if it is a job, remove it from --services" if code == 0 and len(self._nodes) > 1 else ""
+                raise await self._error(name, f"exited with code {code}{advice}")
             await asyncio.sleep(min(_MAX_POLL_INTERVAL_S, POLL_INTERVAL_S + elapsed_s / 10))
 
     async def _not_ready(self, name: str) -> str | None:

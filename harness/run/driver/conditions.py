@@ -38,12 +38,16 @@ MAX_EXTRA_LOAD_S: Final = 15.0
 """They continue for up to this much longer if the run has too few operations to be valid."""
 RECENT_WRITES: Final = 100
 STALL_IN_GAPS: Final = 10
-STALL_NS: Final = (NS // 4, NS)
+MIN_STALL_NS: Final = NS // 4
+MAX_STALL_NS: Final = NS
+
+Claims = set[tuple[str, str]]
+"""Who claims to lead, as pairs of a replication group and a node."""
 
 
 def stall_limit_ns(gaps_ns: Sequence[int]) -> float:
     """Given the times between successive writes, returns the length from which one of them is a stall."""
-    return min(max(STALL_NS[0], STALL_IN_GAPS * median(gaps_ns)), STALL_NS[1])
+    return min(max(MIN_STALL_NS, STALL_IN_GAPS * median(gaps_ns)), MAX_STALL_NS)
 
 
 @dataclass
@@ -67,9 +71,10 @@ class _Stalls:
         self._paused_ns: int | None = None
 
     def served(self, time_ns: int) -> None:
-        self._gaps_ns.append(gap_ns := time_ns - self._served_ns)
+        gap_ns = time_ns - self._served_ns
+        self._gaps_ns.append(gap_ns)
         self._served_ns = time_ns
-        if gap_ns > STALL_NS[0] and gap_ns > stall_limit_ns(self._gaps_ns):
+        if gap_ns > MIN_STALL_NS and gap_ns > stall_limit_ns(self._gaps_ns):
             self._stalled_ns += gap_ns
 
     def load_changed(self, time_ns: int, per_second: float | None) -> None:
@@ -81,7 +86,7 @@ class _Stalls:
         return 1 - self._stalled_ns / max(1, now_ns - self._began_ns)
 
 
-def _in_group(claims: set[tuple[str, str]], fault: Mapping[str, Any]) -> set[tuple[str, str]]:
+def _in_group(claims: Claims, fault: Mapping[str, Any]) -> Claims:
     """Returns the claims to lead the replication group that a fault is about, or all if it names none."""
     return {(group, node) for group, node in claims if fault.get("group", group) == group}
 
@@ -90,18 +95,21 @@ def _taken_away(leaders: set[str], fault: Mapping[str, Any]) -> set[str]:
     """Returns the leaders that a fault takes away. The targets of a partition are the nodes on all of its sides."""
     hit = leaders.intersection(fault.get("targets", ()))
     if len(hit) > 1 and len(sides := fault.get("groups", ())) > 1:
-        return hit.difference(max(reversed(sides), key=len))
+        largest_side = max(reversed(sides), key=len)
+        return hit.difference(largest_side)
     return hit
 
 
-def _has_successor(before: set[tuple[str, str]], now: set[tuple[str, str]], deposed: set[str]) -> bool:
-    """If two nodes claimed to lead a group when the fault began, the one that it spared counts as a new leader."""
+def _has_successor(before: Claims, now: Claims, deposed: set[str]) -> bool:
+    """Returns whether a new leader has appeared. If a group had two, the one that the fault spared counts as new."""
     vacated = {group for group, node in before if node in deposed}
     return bool(now - before) or any(group in vacated and node not in deposed for group, node in now)
 
 
 class ConditionalSchedule:
-    """`recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
+    """Passes a schedule's commands to `put`. It must `observe` the history.
+
+    `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
 
     With `has_background_work`, a change of the load between faults waits for that too. A burst would otherwise pile up
     behind a worker that is starting or stuck."""
@@ -131,8 +139,10 @@ class ConditionalSchedule:
         """The faults that were asked to begin, but not yet to end."""
         self._ending: set[str] = set()
         """The faults that were asked to end, and the actions of triggers, which end by themselves."""
-        self._leaders_before: dict[str, set[tuple[str, str]]] = {}
+        self._leaders_before: dict[str, Claims] = {}
+        """Who led when each fault was asked to begin."""
         self._members: list[str] = []
+        """The nodes that served at the start."""
 
     async def play(
         self, schedule: Iterable[ScheduledCommand], is_too_short: Callable[[], bool] = lambda: False
@@ -171,11 +181,13 @@ class ConditionalSchedule:
         self._put(command)
 
     async def _wait_to_begin(self, condition: Condition) -> bool:
-        """Returns False if a node is stuck. The next failover or restart would often cure it, and hide the bug."""
+        """Waits for a fault's condition. Returns False if a node is stuck, and the schedule should end.
+
+        The next failover or restart would often cure it, and hide the bug."""
         if condition.all_nodes and condition.timeout_s is None and not await self._has_recovered():
             return False  # the condition itself would wait for that node forever
         holds = await self._wait_for(condition)
-        is_outage = not holds and condition.writes > 0 and self._ending.issuperset(self._active)
+        is_outage = not holds and condition.writes > 0 and self._ending.issuperset(self._active)  # without a fault
         if (condition.all_nodes or is_outage) and not await self._has_recovered():
             return False
         if is_outage:
@@ -194,11 +206,19 @@ class ConditionalSchedule:
         if command.fault in self._unfired:  # a trigger takes effect later, if at all
             return
         self._leaders_before[command.fault] = self._leaders()
-        while await self._wait_until(lambda: command.fault in {*self._injecting, *self._active}, RETRY_WAIT_S):
-            await self._wait_until(lambda: not self._is_awaited(command.fault))
-            if command.fault in {*self._injecting, *self._active}:
-                break
+        await self._wait_until_injected(command.fault)
         await self._world.sleep(POLL_INTERVAL_S)
+
+    async def _wait_until_injected(self, fault: str) -> None:
+        """Follows the nemesis's attempts at a fault, until one has succeeded or no further one begins."""
+
+        def is_injecting_or_active() -> bool:
+            return fault in self._injecting or fault in self._active
+
+        while await self._wait_until(is_injecting_or_active, RETRY_WAIT_S):
+            await self._wait_until(lambda: not self._is_awaited(fault))
+            if is_injecting_or_active():
+                return
 
     async def _end(self, command: End, condition: Condition) -> None:
         has_failed = command.fault in self._leaders_before and command.fault not in self._active
@@ -235,21 +255,20 @@ class ConditionalSchedule:
             return False
         if self._stalls.served_share(self._world.now()) < condition.served_share:
             return False
-        before = self._leaders_before.get(fault, set()) if condition.new_leader else set()
         details = self._active.get(fault, {})
-        before = _in_group(before, details)
-        # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
+        before = _in_group(self._leaders_before.get(fault, set()), details) if condition.new_leader else set()
         deposed = _taken_away({node for _, node in before}, details)
-        if sum(count for node, count in self._progress.writes.items() if node not in deposed) < condition.writes:
+        # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
+        writes = sum(count for node, count in self._progress.writes.items() if node not in deposed)
+        if writes < condition.writes:
             return False
         has_failed_over = not before or _has_successor(before, _in_group(self._leaders(), details), deposed)
         if has_failed_over and (not condition.all_nodes or self._is_whole()):
             return True
-        self._monitor.poll_faster(2 * FAST_INTERVAL_S)
+        self._monitor.poll_faster(2 * FAST_INTERVAL_S)  # only a status is missing now
         return False
 
-    def _leaders(self) -> set[tuple[str, str]]:
-        """Returns each claim to lead, as a replication group and a node."""
+    def _leaders(self) -> Claims:
         groups = self._monitor.leadership.group_statuses() or {"": self._monitor.view()}
         return {
             (group, node)

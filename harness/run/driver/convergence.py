@@ -31,7 +31,7 @@ ROUND_TIMEOUT_S: Final = 30.0
 
 
 def convergent_mode(plan: Plan) -> str | None:
-    """Returns the mode of a run's final reads, or None if they are linearizable."""
+    """Returns the read mode of a run's final reads, or None if they are linearizable and need no repeating."""
     mode = "eventual" if plan.experiment.read_mode == "eventual" else default_read_mode(plan.system)
     return None if mode == "lease" else mode
 
@@ -61,32 +61,43 @@ class Convergence:
         recorder.subscribe(self._observe)
 
     def reason_not_to_restart(self) -> str | None:
-        """A restart follows if all is well, and after a stall, where it shows whether the work was lost."""
+        """Returns None if the final restart should follow: if all is well, or to show whether stalled work was lost."""
         waiting = self._progress.backlog.waiting()
-        if any(self._results(key) and not self._is_correct(key) for key in self._responses if key not in waiting):
+        read_keys = [key for key in self._responses if key not in waiting and self._results(key)]
+        if not all(map(self._is_correct, read_keys)):
             return "a restart could hide that the nodes have not converged"
-        return "accepted work was missing" if waiting and not self._progress.has_stalled else None
+        if waiting and not self._progress.has_stalled:
+            return "accepted work was missing"
+        return None
 
     async def run(self, reads: Mapping[int, Sequence[Invocation]]) -> None:
-        """Repeats the reads, which are given by workload, until all keys have settled.
-
-        If some have not, the last round begins once nothing has advanced for the system's `convergence_timeout_s`.
-        A backlog that keeps shrinking gets the recovery limit."""
-        began_ns, backlog = self._world.now(), self._progress.backlog
+        """Repeats the reads until all keys have settled or the time is up. They are given by their workload's index."""
+        began_ns = self._world.now()
         self._responses.clear()
         pending = self._unsettled(reads)
         while any(pending.values()):
             round_ns = self._world.now()
             rounds = {number: gen.lift(self._through_every_node(own)) for number, own in pending.items()}
             await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, rounds))
-            pause = backlog.pause()
-            since_ns = max(began_ns, pause.since_ns if pause else backlog.advanced.latest)
-            is_draining = pause is not None and pause.advanced.earliest > began_ns + self._progress.terms.limit_s * NS
-            if round_ns >= since_ns + self._timeout_ns or self._progress.has_stalled or is_draining:
+            if self._is_time_up(began_ns, round_ns):
                 return
             pending = self._unsettled(pending)
             if any(pending.values()):
                 await self._world.sleep(ROUND_PAUSE_S)
+
+    def _is_time_up(self, began_ns: int, round_ns: int) -> bool:
+        """Returns whether the round of reads that began at `round_ns` is the last.
+
+        It is if work had not advanced for the system's `convergence_timeout_s` by then. Work that keeps advancing
+        gets the recovery limit, counted from `began_ns`."""
+        if self._progress.has_stalled:
+            return True
+        backlog = self._progress.backlog
+        pause = backlog.pause()
+        if pause is not None and pause.advanced.earliest > began_ns + self._progress.terms.limit_s * NS:
+            return True
+        unchanged_since_ns = backlog.advanced.latest if pause is None else pause.since_ns
+        return round_ns >= max(began_ns, unchanged_since_ns) + self._timeout_ns
 
     def _unsettled(self, reads: Mapping[int, Sequence[Invocation]]) -> dict[int, list[Invocation]]:
         return {
@@ -113,7 +124,7 @@ class Convergence:
         return [event.value for event in self._responses[key].values() if event.type is EventType.OK]
 
     def _settled(self, key: Key) -> bool:
-        """A follower that rejects all reads has no state to compare."""
+        """Returns whether all nodes agree on a correct value. A follower that rejects all reads does not count."""
         errors = [event.error or "" for event in self._responses[key].values() if event.type is not EventType.OK]
         return all(error.startswith(NOT_LEADER) for error in errors) and self._is_correct(key)
 
@@ -128,10 +139,14 @@ def _reflects(updates: Sequence[Event], result: Any) -> bool:
     Nodes can agree and still all be behind, for example until a search index is refreshed."""
     acknowledged = [event for event in updates if event.type is EventType.OK]
     added = [event.value for event in acknowledged if event.f in ("add", "send")]
-    if isinstance(result, list | tuple):
+    if isinstance(result, list | tuple):  # a set or a stream
         removed = [event.value for event in updates if event.f == "remove"]
-        return {*map(canonical, added)} <= {*map(canonical, [*result, *removed])}
-    if added and all(type(amount) is int for amount in [result, *(event.value for event in updates)]):
+        return set(map(canonical, added)) <= set(map(canonical, [*result, *removed]))
+    is_counter = type(result) is int and all(type(event.value) is int for event in updates)
+    if added and is_counter:
         uncertain = [event.value for event in updates if event.type is EventType.INFO]
-        return bool(sum(min(n, 0) for n in uncertain) <= result - sum(added) <= sum(max(n, 0) for n in uncertain))
-    return result is not None or not any(event.f == "write" for event in acknowledged)
+        lowest = sum(added) + sum(amount for amount in uncertain if amount < 0)
+        highest = sum(added) + sum(amount for amount in uncertain if amount > 0)
+        return bool(lowest <= result <= highest)
+    was_written = any(event.f == "write" for event in acknowledged)
+    return result is not None or not was_written

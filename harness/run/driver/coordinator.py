@@ -20,6 +20,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
@@ -54,6 +55,7 @@ from raftstorm.harness.run.driver.replica_comparison import (
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.steering.controller import Controller
+from raftstorm.harness.schedules import Script
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Queue
 
@@ -99,6 +101,32 @@ class Interrupted(msgspec.Struct, frozen=True):
     of: float
 
 
+class _RealSteps:
+    """The waits and extra reads of a run on real nodes. The simulator checks its nodes' state directly instead."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        terms: RecoveryTerms,
+        world: World,
+        monitor: Monitor,
+        recorder: Recorder,
+        interpreter: Interpreter,
+        mix: WorkloadMix,
+    ) -> None:
+        self.recovery = RecoveryWait(plan, terms, world, monitor, recorder, interpreter, mix)
+        self.read_back = ReadBack(world, recorder, interpreter, mix)
+        self.queue_drain = QueueDrain(world, recorder, interpreter, mix)
+        self.progress = ProgressWait(terms, world, monitor, recorder, interpreter, mix)
+        self.convergence: Convergence | None = None
+        if convergent_mode(plan) is not None:
+            self.convergence = Convergence(plan, world, recorder, interpreter, mix, self.progress)
+
+    async def between_faults(self) -> bool:
+        """Waits until the nodes serve and work advances. Returns False if either takes too long."""
+        return await self.recovery.between_faults() and await self.progress.between_faults()
+
+
 class Coordinator:
     """Runs the workloads and the nemesis together.
 
@@ -115,10 +143,11 @@ class Coordinator:
         manual_faults: Mapping[str, FaultKind] | None = None,
     ) -> None:
         self._plan = plan
-        self._experiment = experiment = plan.experiment
+        self._experiment = plan.experiment
         self._world = environment.world
         self._system = environment.system
         self._nodes = environment.nodes
+        self._client_nodes = [node for node in environment.nodes if node.name in plan.topology.client_nodes]
         self._capabilities = environment.capabilities
         self._monitor = monitor
         self._recorder = recorder
@@ -138,61 +167,60 @@ class Coordinator:
         """True while the schedule has changed the request rate from its configured value."""
         self.manual_requests: dict[str, Mapping[str, Any] | None] = {}
         """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
-        mode = convergent_mode(plan)
-        options = replace(experiment.workload_options(traits(plan.system)), convergent_mode=mode)
+        self._hook_error: PluginError | None = None
+        self.stopped_after_s: float | None = None
+        """The length of the main phase, if the user ended it with `stop`."""
+        self.recovery_terms = recovery_terms(plan, LEADER_AFTER_HEAL_S)
+        self._commands: Queue[Any] = Queue(self._world)
+
+        if manual_faults is not None:
+            manual_faults = by_role(manual_faults, plan.topology)
+        self._workload_mix = self._create_workload_mix()
+        self._nemesis = self._create_nemesis({**(manual_faults or {}), **plan.kinds})
+        self.interpreter = self._create_interpreter()
+        self._real: _RealSteps | None = None
+        if not plan.backend.simulated:
+            self._real = _RealSteps(
+                plan, self.recovery_terms, self._world, monitor, recorder, self.interpreter, self._workload_mix
+            )
+        recorder.subscribe(self._observe)
+        self.steering = None if manual_faults is None else self._create_steering(manual_faults)
+
+    def _create_workload_mix(self) -> WorkloadMix:
+        plan = self._plan
+        options = replace(self._experiment.workload_options(traits(plan.system)), convergent_mode=convergent_mode(plan))
         if not plan.backend.simulated:
             options = replace(options, nodes=plan.topology.client_nodes)
-        self._workload_mix = WorkloadMix(plan.workloads, experiment, options, plan.script)
-        self._commands: Queue[Any] = Queue(environment.world)
-        manual_faults = None if manual_faults is None else by_role(manual_faults, plan.topology)
-        kinds = {**(manual_faults or {}), **plan.kinds}
-        self._nemesis = Nemesis(
+        return WorkloadMix(plan.workloads, self._experiment, options, plan.script)
+
+    def _create_nemesis(self, kinds: Mapping[str, FaultKind]) -> Nemesis:
+        return Nemesis(
             self._world,
             kinds,
             self._capabilities,
-            recorder,
-            monitor.view,
-            plan.topology,
-            monitor.leadership,
-            simulated=plan.backend.simulated,
+            self._recorder,
+            self._monitor.view,
+            self._plan.topology,
+            self._monitor.leadership,
+            simulated=self._plan.backend.simulated,
         )
-        client_nodes = [node for node in environment.nodes if node.name in plan.topology.client_nodes]
-        self.interpreter = Interpreter(
-            environment.world,
-            self._workload_mix.client_factory(environment.system, client_nodes),
-            recorder,
-            concurrency=self._workload_mix.concurrency,
-            call_timeout_s=experiment.call_timeout,
-            log=_log,
-            backs_off_first=plan.backend.simulated,
-        )
-        self._read_back: ReadBack | None = None
-        self._queue_drain: QueueDrain | None = None
-        self._recovery: RecoveryWait | None = None
-        self._progress: ProgressWait | None = None
-        self._convergence: Convergence | None = None
-        self._hook_error: PluginError | None = None
-        self.recovery_terms = terms = recovery_terms(plan, LEADER_AFTER_HEAL_S)
-        if not plan.backend.simulated:  # the simulator verifies committed entries and progress directly
-            mix = self._workload_mix
-            self._recovery = RecoveryWait(plan, terms, self._world, monitor, recorder, self.interpreter, mix)
-            self._read_back = ReadBack(environment.world, recorder, self.interpreter, self._workload_mix)
-            self._queue_drain = QueueDrain(environment.world, recorder, self.interpreter, self._workload_mix)
-            self._progress = ProgressWait(terms, self._world, monitor, recorder, self.interpreter, mix)
-            if mode is not None:
-                self._convergence = Convergence(plan, self._world, recorder, self.interpreter, mix, self._progress)
-        recorder.subscribe(self._observe)
-        self.steering = None if manual_faults is None else self._create_steering(manual_faults, environment, recorder)
-        self.stopped_after_s: float | None = None
-        """The length of the main phase, if the user ended it with `stop`."""
 
-    def _create_steering(
-        self, manual_faults: Mapping[str, FaultKind], environment: Environment, recorder: Recorder
-    ) -> Controller:
+    def _create_interpreter(self) -> Interpreter:
+        return Interpreter(
+            self._world,
+            self._workload_mix.client_factory(self._system, self._client_nodes),
+            self._recorder,
+            concurrency=self._workload_mix.concurrency,
+            call_timeout_s=self._experiment.call_timeout,
+            log=_log,
+            backs_off_first=self._plan.backend.simulated,
+        )
+
+    def _create_steering(self, manual_faults: Mapping[str, FaultKind]) -> Controller:
         steering = Controller(
-            environment.world,
+            self._world,
             manual_faults,
-            [node.name for node in environment.nodes],
+            [node.name for node in self._nodes],
             self._monitor,
             put=self._put_manual,
             give_up=self._nemesis.give_up,
@@ -201,7 +229,7 @@ class Coordinator:
             drawn=bool(self._plan.kinds),
             topology=self._plan.topology,
         )
-        recorder.subscribe(steering.observe)
+        self._recorder.subscribe(steering.observe)
         return steering
 
     def busy_nodes(self) -> frozenset[str]:
@@ -235,8 +263,8 @@ class Coordinator:
         `before_restart` runs after the final reads, and returns False to skip the final restart.
         """
         watchers = [] if self.steering is None else [self._world.spawn(self.steering.watch(), name="steering")]
-        if self._progress is not None:
-            watchers.append(self._world.spawn(self._progress.watch(), name="backlog"))
+        if self._real is not None:
+            watchers.append(self._world.spawn(self._real.progress.watch(), name="backlog"))
         try:
             await self._run_phases(before_restart)
         finally:
@@ -281,12 +309,13 @@ class Coordinator:
             return "the run was interrupted"
         if not passed or (self._plan.backend.simulated and not self.caught_up):
             return "an invariant was already violated"
-        if self._convergence is not None and (reason := self._convergence.reason_not_to_restart()):
+        convergence = None if self._real is None else self._real.convergence
+        if convergence is not None and (reason := convergence.reason_not_to_restart()):
             return reason
         return NOT_RECOVERED if self._is_stuck() else None
 
     def _is_stuck(self) -> bool:
-        return self._recovery is not None and bool(self._recovery.unrecovered)
+        return self._real is not None and bool(self._real.recovery.unrecovered)
 
     def _skip(self, reason: str, *names: str) -> None:
         """Records steps as not done, for a reason that does not weaken the verdict or that decides it already."""
@@ -295,33 +324,25 @@ class Coordinator:
 
     async def _wait_ready(self) -> None:
         """Waits for a leader. Without one, a few reads show whether the cluster serves despite what it reports."""
-        if self._recovery is None:
+        if self._real is None:
             await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
             return
+        recovery = self._real.recovery
         try:
-            await wait_leader(self._world, self._monitor, self.recovery_terms.limit_s, self._recovery.outage_since_ns)
+            await wait_leader(self._world, self._monitor, self.recovery_terms.limit_s, recovery.outage_since_ns)
         except StartFailed:
             await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
-            await self._recovery.ask_every_node()
+            await recovery.ask_every_node()
             raise
 
     async def _read_and_compare(self, phase: str) -> None:
         seconds = FINAL_CALL_TIMEOUT_S if self._is_stuck() else FINAL_READS_S  # a stuck node would use up all of it
         with self._phase(phase, seconds):
             await self._prepare_final_reads()
-            if self._recovery is not None and self.recovery_terms.assisted:
-                self._recovery.silences.restart(self._world.now())
-            if not self._plan.backend.simulated:
-                await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
-            if self._queue_drain is not None:
-                await self._queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
-            reads = self._workload_mix.final(seconds, self.interpreter.keys)
-            if self._read_back is None:
-                await self.interpreter.run(reads)
+            if self._real is None:
+                await self.interpreter.run(self._workload_mix.final(seconds, self.interpreter.keys))
             else:
-                await self._read_back.run(reads, seconds, self._convergence)
-            if self._recovery is not None and self.interrupted is None:
-                await self._recovery.after_final_reads()
+                await self._read_real_nodes(self._real, seconds)
         self.steps[phase].done = True
         diverged = self.states is not None and compare_states(self.states).anomalies  # a restart could hide this
         if isinstance(self._system, ReportsState) and not diverged:
@@ -330,22 +351,33 @@ class Coordinator:
                 self.states = await collect_final_states(self._world, self._system, replicas)
             self.steps[COMPARISON].done = True
 
+    async def _read_real_nodes(self, real: _RealSteps, seconds: float) -> None:
+        if self.recovery_terms.assisted:  # the system was not expected to recover before it had that help
+            real.recovery.silences.restart(self._world.now())
+        await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+        await real.queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
+        reads = self._workload_mix.final(seconds, self.interpreter.keys)
+        await real.read_back.run(reads, seconds, real.convergence)
+        if self.interrupted is None:
+            await real.recovery.after_final_reads()
+
     async def _prepare_final_reads(self) -> None:
-        hook = partial(self._run_hook, self._system) if isinstance(self._system, PreparesFinalReads) else None
-        if self._recovery is not None and (progress := self._progress) is not None:
-            if progress.lacks_fresh_request or progress.backlog.waiting():
-                await self._recovery.without_load(progress.send_fresh_request)
-            if hook is not None and progress.backlog.waiting():
-                await self._recovery.without_load(partial(progress.unless_stalled, hook))
-                return
-        if hook is not None:
+        """Runs the system's `before_final_reads` hook. While accepted work is waiting, its progress is watched."""
+        real = self._real
+        if real is not None and (real.progress.lacks_fresh_request or real.progress.backlog.waiting()):
+            await real.recovery.without_load(real.progress.send_fresh_request)
+        if not isinstance(self._system, PreparesFinalReads):
+            return
+        hook = partial(self._run_hook, self._system)
+        if real is not None and real.progress.backlog.waiting():
+            await real.recovery.without_load(partial(real.progress.unless_stalled, hook))
+        else:
             await hook()
 
     async def _run_hook(self, system: PreparesFinalReads) -> None:
-        """The hook's error is raised after the final reads, which may show why it failed."""
-        clients = self._plan.topology.client_nodes
+        """Keeps the hook's error until after the final reads, which may show why it failed."""
         try:
-            await system.before_final_reads([node for node in self._nodes if node.name in clients])
+            await system.before_final_reads(self._client_nodes)
         except PluginError as error:
             self._hook_error = self._hook_error or error
 
@@ -356,9 +388,9 @@ class Coordinator:
             power_loss = any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)
             if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
                 await self._capabilities.processes.restart(names)  # one may be waiting for the watchdog
-            strict = self._plan.script is not None and self._plan.script.has_strict_power
-            any_byte = self._plan.script is not None and any(fault.any_byte for fault in self._plan.script.faults)
-            capabilities = self._capabilities.with_power_semantics(strict=strict, any_byte=any_byte)
+            script = self._plan.script or Script()
+            any_byte = any(fault.any_byte for fault in script.faults)
+            capabilities = self._capabilities.with_power_semantics(strict=script.has_strict_power, any_byte=any_byte)
             await final_restart.restart_all(
                 names, capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
             )
@@ -396,7 +428,7 @@ class Coordinator:
 
     async def _play_with_conditions(self) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
-        recovers = None if self._recovery is None or self._experiment.steered else self._recovers
+        recovers = None if self._real is None or self._experiment.steered else self._real.between_faults
         has_work = self.recovery_terms.work_limit_s is not None
         player = ConditionalSchedule(
             self._world, self._monitor, self._put_scheduled, recovers, has_background_work=has_work
@@ -411,20 +443,16 @@ class Coordinator:
         if not self._experiment.steered:
             self.interpreter.stop()
 
-    async def _recovers(self) -> bool:
-        assert self._recovery is not None
-        assert self._progress is not None
-        return await self._recovery.between_faults() and await self._progress.between_faults()
-
     def _put_manual(self, command: Command) -> None:
         if isinstance(command, Begin):
             self.manual_requests[command.fault] = command.exact
         self._commands.put(command)
 
     def _put_scheduled(self, command: Command) -> None:
+        """Passes on a scheduled command, unless the user has switched the scheduled faults off."""
         disabled = self.steering is not None and not self.steering.drawn
         if isinstance(command, Load):
-            if self._rate_overridden or not disabled:
+            if self._rate_overridden or not disabled:  # a rate that the schedule has changed must be restored
                 self._rate_overridden = command.per_second != self._experiment.rate
                 self._commands.put(command)
         elif isinstance(command, Begin) and disabled:
@@ -467,8 +495,8 @@ class Coordinator:
         began = self._world.now()
         while not self._monitor.caught_up(began, committed):
             if self._world.now() > began + int(seconds * 1e9):
-                if self._progress is not None:
-                    await self._progress.for_replicas()
+                if self._real is not None:
+                    await self._real.progress.for_replicas()
                 self.caught_up = False
                 log.warning("not every node caught up within %g s: %s", seconds, describe_nodes(self._monitor))
                 self._skip(f"after {seconds:g} s, {describe_nodes(self._monitor)}", CATCHING_UP)

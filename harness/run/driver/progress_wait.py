@@ -1,7 +1,10 @@
 """Waits for accepted work and for lagging replicas to advance, because the next fault would often cure a stall.
 
-checkers/cluster/progress.py decides from reads and polls. The workload stops reading a key long before a backlog has
-been worked off, so this module reads the keys with waiting work itself.
+Work is an element that a set has accepted, but that reads do not show yet. checkers/cluster/progress.py follows it
+(`Backlog`) and the replicas' applied indexes (`ReplicaLag`). This module supplies the evidence that they need:
+
+- The workload stops reading a key long before its work is done, so the keys with waiting work are read again.
+- A fault may have lost all earlier requests, so a *fresh* one is sent after it, to show whether work goes on.
 """
 
 from __future__ import annotations
@@ -54,13 +57,15 @@ class ProgressWait:
         self.backlog = Backlog(min_pause_s=terms.work_limit_s or terms.limit_s)
         self.lag = ReplicaLag(terms.limit_s)
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
-        """A system may show no work at all before its `before_final_reads`."""
+        """The wait for the first work ends then, because a system may show none before its `before_final_reads`."""
         self._caught_up_after_ns: int | None = None
+        """The end of the last fault after which `_catch_up` has waited."""
         self._probes = count()
         self._elements = count(FIRST_FRESH_ELEMENT)
         self._latest_key: Key = None
         """The set that has most recently accepted an element."""
         self._is_answered = False
+        """Whether the current fresh request has had its response."""
         recorder.subscribe(self.lag.observe)
         if terms.work_limit_s is not None:
             recorder.subscribe(self.backlog.observe)
@@ -89,7 +94,9 @@ class ProgressWait:
         return not self.has_stalled and await self.for_replicas()
 
     async def _catch_up(self) -> None:
-        """Keeps a burst from adding to the backlog of the last. It waits once per fault, and so not in the burst."""
+        """Lets the workers finish the backlog that a fault has left, so that the next episode does not add to it.
+
+        It waits only once after each fault. Otherwise it would also wait for a burst that the schedule has begun."""
         if self._caught_up_after_ns == self.backlog.quiet.since_ns:
             return
         self._caught_up_after_ns = self.backlog.quiet.since_ns
@@ -111,8 +118,9 @@ class ProgressWait:
         last_advances = {node: pause.advanced for node, pause in self.lag.pauses().items()}
 
         def is_paused() -> bool:
-            pauses = self.lag.pauses().items()
-            return not self.lag.stalls and any(last_advances.get(node) == pause.advanced for node, pause in pauses)
+            if self.lag.stalls:
+                return False
+            return any(last_advances.get(node) == pause.advanced for node, pause in self.lag.pauses().items())
 
         await self._wait_while(is_paused, UNCONFIRMED_LIMITS * self.terms.limit_s)
         return not self.lag.stalls
@@ -145,18 +153,18 @@ class ProgressWait:
             await self._world.sleep(POLL_INTERVAL_S)
 
     def _awaits_fresh_work(self) -> bool:
-        """Returns True until a request that was sent after the last fault has completed.
+        """Returns True until work has evidently gone on after the last fault.
 
-        An earlier request may be redelivered much later, so it is not awaited. Any advance ends the wait too, once the
-        work that was in progress during the fault must have ended."""
+        Requests from before the fault are not awaited, because they may be redelivered much later."""
         backlog, pause = self.backlog, self.backlog.pause()
-        if backlog.advanced == NO_ADVANCE:  # a fault would hit a worker that is still starting
+        if backlog.advanced == NO_ADVANCE:  # the next fault would hit a worker that is still starting
             return bool(backlog.waiting()) and self._world.now() < self._first_work_deadline_ns
         if pause is None or self.lacks_fresh_request or self.has_stalled:
             return False
-        return (
-            backlog.newest_complete_ns < pause.quiet_ns and backlog.advanced.earliest < pause.quiet_ns + IN_PROGRESS_NS
-        )
+        has_completed_fresh_work = backlog.newest_complete_ns >= pause.quiet_ns
+        # An advance right after the fault may only be the end of a job that was already running.
+        has_advanced_later = backlog.advanced.earliest >= pause.quiet_ns + IN_PROGRESS_NS
+        return not (has_completed_fresh_work or has_advanced_later)
 
     async def _wait_while(self, is_waiting: Callable[[], bool], timeout_s: float) -> None:
         deadline_ns = self._world.now() + timeout_s * NS
@@ -164,10 +172,13 @@ class ProgressWait:
             await self._world.sleep(POLL_INTERVAL_S)
 
     def _send(self, probe: Invocation) -> bool:
-        """Returns False if no process is free. They take turns, because a node may see only its own additions."""
-        if free := self._interpreter.free_processes(self._mix.threads_of(probe)):
-            self._interpreter.interject(msgspec.structs.replace(probe, process=free[next(self._probes) % len(free)]))
-        return bool(free)
+        """Sends an operation, or returns False if none of its workload's processes is free."""
+        free = self._interpreter.free_processes(self._mix.threads_of(probe))
+        if not free:
+            return False
+        process = free[next(self._probes) % len(free)]  # they take turns, because a node may see only its own additions
+        self._interpreter.interject(msgspec.structs.replace(probe, process=process))
+        return True
 
     def _observe_polls(self) -> None:
         if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared

@@ -1,13 +1,13 @@
 """Waits for the nodes that have stopped serving, until they respond or the recovery limit has passed.
 
-The load may be paused or may avoid a silent node, so the wait sends its own reads. They are copies of the workload's,
-and are recorded in the history, from which checkers/invariants/final_recovery.py concludes. A cluster whose nodes all
-responded to their last request gets no further one.
+A *silence* is a period in which a node, or the whole cluster, serves no request (checkers/cluster/silences.py). The
+load may be paused or may avoid a silent node, so the wait sends reads of its own, called probes. They are copies of the
+workload's, and are recorded in the history, which checkers/invariants/final_recovery.py checks.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from itertools import count
 from typing import Final
 
@@ -36,7 +36,9 @@ MARGIN_S: Final = 0.5
 
 
 def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
-    """Recovery may take as long as a start: a supervisor such as Patroni restarts its server after a failover."""
+    """Returns how long a system may take to recover, and whether it needs help for that.
+
+    It may take as long as a start, because a supervisor such as Patroni restarts its server after a failover."""
     system, declared = plan.system, traits(plan.system)
     convergence_s = getattr(system, "convergence_timeout_s", 0)
     has_repair_hook = hasattr(getattr(system, "client", None), "before_final_reads")
@@ -82,7 +84,7 @@ class RecoveryWait:
 
     async def between_faults(self) -> bool:
         """Waits while the main phase goes on without a fault. Returns False if the limit has passed."""
-        if not self._terms.assisted:
+        if not self._terms.assisted:  # such a system gets its help only at the end
             self._observe_polls()
             await self._wait(first_probe_ns=PROBE_INTERVAL_NS)  # the load usually settles it sooner
         return not self.unrecovered
@@ -119,25 +121,29 @@ class RecoveryWait:
             idle.cancel()
 
     async def _wait(self, *, first_probe_ns: int = 0) -> None:
+        """Probes the nodes that are silent now, until they all serve or one has reached the limit."""
         began_ns = self._world.now()
-        probe_ns = began_ns + first_probe_ns
-        # If no request fails for this long, then no client asks the node, and waiting would show nothing.
-        timeout_ns = 2 * ((self._interpreter.extended_timeout_s or self._call_timeout_s) + 1) * NS
+        next_probe_ns = began_ns + first_probe_ns
         limit_s = self._terms.limit_s + MARGIN_S
         while silent := self._silent_since(began_ns):
-            now_ns = self._world.now()
+            # A silence counts only if a request or a poll has failed during this wait too.
             confirmed = {node: silence for node, silence in silent.items() if silence.until_ns >= began_ns}
-            self.unrecovered = {node: each for node, each in confirmed.items() if each.length_s >= limit_s}
+            self.unrecovered = {node: silence for node, silence in confirmed.items() if silence.length_s >= limit_s}
             if self.unrecovered:
                 return
-            for node, silence in silent.items():
-                if now_ns > max(began_ns, silence.until_ns) + timeout_ns:
-                    self.silences.forget(node)
-            if now_ns >= probe_ns:
-                probe_ns = now_ns + PROBE_INTERVAL_NS
+            self._forget_unasked(silent, began_ns)
+            if self._world.now() >= next_probe_ns:
+                next_probe_ns = self._world.now() + PROBE_INTERVAL_NS
                 self._probe(silent)
             await self._world.sleep(POLL_INTERVAL_S)
             self._observe_polls()
+
+    def _forget_unasked(self, silent: Mapping[str, Silence], began_ns: int) -> None:
+        """Stops waiting for the nodes on which no request has failed for long. No client is asking them."""
+        timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
+        for node, silence in silent.items():
+            if self._world.now() > max(began_ns, silence.until_ns) + 2 * (timeout_s + 1) * NS:
+                self.silences.forget(node)
 
     def _silent_since(self, time_ns: int) -> dict[str, Silence]:
         """Leaves out later silences, because nodes that take turns to time out could prolong the wait forever."""
