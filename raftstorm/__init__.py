@@ -64,18 +64,21 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     from raftstorm.harness.run.progress import PlainDisplay, Progress
 
     options = {name.replace("_", "-"): value for name, value in options.items()}
-    plan, _ = dispatch.prepare_plan(override(load_file(str(experiment)), normalize(options)) if experiment else options)
-    first_with: dict[Verdict, RunFolder] = {}
+    if experiment:
+        options = override(load_file(str(experiment)), normalize(options))
+    plan, _ = dispatch.prepare_plan(options)
+    first_run_by_verdict: dict[Verdict, RunFolder] = {}
     for number in range(plan.experiment.runs):
         seeded, folder = dispatch.create_run(plan, number)
         progress = Progress()
         verdict, interrupted = dispatch.execute(seeded, folder, progress, PlainDisplay(progress, Console(quiet=True)))
         if verdict.get("not_kept"):
             raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
-        first_with.setdefault(Verdict(verdict["verdict"]), folder)
+        first_run_by_verdict.setdefault(Verdict(verdict["verdict"]), folder)
         if interrupted:
             break
-    return first_with[merge(first_with)]
+    worst = merge(first_run_by_verdict.keys())
+    return first_run_by_verdict[worst]
 
 
 def read_run(name: str = "latest", results: str | PathLike[str] = "results/runs") -> RunFolder:
@@ -91,7 +94,8 @@ class _CompatibilityFinder:
     PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
 
     def find_spec(self, name: str, path: Sequence[str] | None = None, target: object = None) -> ModuleSpec | None:
-        # A name without our prefix, as in the first release, can be ours only once old_names.pth has loaded the layer.
+        # The first release had no prefix, as in `import checkers`. Such a name counts as ours only if old_names.pth has
+        # already loaded the compatibility layer.
         ours = name.startswith("raftstorm.") or "raftstorm.old_names" in sys.modules
         if not ours or name.removeprefix("raftstorm.").partition(".")[0] not in self.PACKAGES:
             return None

@@ -121,7 +121,7 @@ class SessionClient:
 
     async def _invoke(self, invocation: Invocation) -> Completion:
         read_only = is_read_only(invocation.f, invocation.value, invocation.read)
-        kind = read_only, invocation.read
+        kind = (read_only, invocation.read)  # LeaderSearch learns for each kind whether only the leader serves it
         node = self._node_for(invocation, kind)
         min_index = self._highest_index if invocation.read == SEQUENTIAL else None
         try:
@@ -168,7 +168,8 @@ class SessionClient:
         if session is None:
             view = node.seen_by(self._process) if getattr(node, "client_views", None) else node
             if invocation.node is not None and not is_read_only(invocation.f, invocation.value, invocation.read):
-                # Sessions number their commands separately, so under one name they would be mistaken for retries.
+                # Each session numbers its commands from the start. Under the name of this client's other session, they
+                # would be mistaken for retries.
                 self._session_names[node.name] = f"{self._session}-{node.name}"
             name = self._session_names[node.name]
             session = self._system.connect(self._world, view, timeout_s=self._timeout_s, session=name)
@@ -210,8 +211,8 @@ class SessionClient:
 # Directs clients to the leader, in systems whose followers reject requests with `NotLeader`.
 #
 # The clients of a workload share one guess of the leader, which moves to the next node when that node stops serving.
-# The oldest client of each node ignores the guess, unless it is the only one. It keeps testing a deposed leader, and it
-# discovers a new leader while the old one still responds.
+# If a node has several clients, the oldest ignores the guess and stays with that node. That client keeps testing a
+# deposed leader, and discovers a new leader while the old one still responds.
 #
 # Only the kinds of request that some node has rejected follow the guess, so replicas still get the reads that they
 # serve.
@@ -254,5 +255,7 @@ class LeaderSearch:
             self._guess = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
 
     def failed(self, node: Node, kind: Hashable, now_ns: int) -> None:
-        if kind in self._leader_only and now_ns - self._served_ns.get(node.name, -RECENT_NS) >= RECENT_NS:
+        served_ns = self._served_ns.get(node.name)
+        has_just_served = served_ns is not None and now_ns - served_ns < RECENT_NS
+        if kind in self._leader_only and not has_just_served:
             self.rejected(node, kind)

@@ -3,8 +3,8 @@
 On a busy key, the next write would repair a lost delete or a damaged value before anyone reads it. These keys are
 written once, deleted some seconds later, and read for the rest of the run. A few are then written again.
 
-A delete is recorded as a write of null. A large value is recorded as its size in bytes: the client sends a text of that
-size, which the key and the size determine, and translates it back only if it returns intact.
+A delete is recorded as a write of null. A large value is recorded as its size in bytes. The client sends a text of that
+size, which it derives from the key and the size. A read is recorded as that size only if it returns the text intact.
 """
 
 from __future__ import annotations
@@ -23,7 +23,8 @@ from raftstorm.workloads.client import registers
 from raftstorm.workloads.register_generator import key_name, writer_threads
 
 LIVE_KEYS: Final = 20
-"""How many keys have a value. It bounds the servers' state, and a node that is away for a moment has most of them."""
+"""How many keys have a value at once. This bounds the servers' state. It also means that a node which is briefly down
+already holds most of the values whose deletes it misses."""
 LIFETIME_NS: Final = 3 * NS
 """A key is deleted at this age at the latest, so that even a short run of a slow system has deletes."""
 UPDATE_SHARE: Final = 0.5
@@ -52,6 +53,10 @@ class ColdRegisters(msgspec.Struct, frozen=True):
         if not writers.free or (self.used and context.rng.fraction() >= UPDATE_SHARE):
             key = key_name(self.prefix, context.rng.below(self.used or 1))
             return fill(Invocation(f="read", key=key, read=self.mode), context), self
+        return self._next_update(context, writers)
+
+    def _next_update(self, context: Context, writers: Context) -> Step:
+        """Deletes the oldest key if that is due, or else writes a key. Without deletes, the oldest is overwritten."""
         oldest, written_ns = self.live[0] if self.live else (0, context.time)
         is_full = len(self.live) >= LIVE_KEYS
         if self.deletes and (is_full or context.time - written_ns >= LIFETIME_NS):

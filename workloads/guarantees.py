@@ -32,6 +32,7 @@ def checkers_for_mode(mode: str, check_as: str | None = None) -> Sequence[Checke
     """Returns the checkers for a read mode, or for `check_as` if given."""
     guarantees = GUARANTEES if check_as is None else dict.fromkeys(GUARANTEES, GUARANTEES[check_as])
     mode = check_as or mode
+    # The key None stands for reads that record no mode.
     read_consistency = ReadConsistency({**guarantees, None: GUARANTEES[mode]})
     if is_strong(mode):
         return (Linearizability(), LinearizableByIndex(), read_consistency)
@@ -74,8 +75,8 @@ class StrongReads(CheckerWrapper):
         events = recording.history.events
         reads = settled_reads(recording.history.operations) if any(event.final for event in events) else []
         settled = {event.index for read in reads for event in (read.invoke, read.completion) if event is not None}
-        events = [event for event in events if event.read is None or is_strong(event.read) or event.index in settled]
-        return self.checker.check(replace(recording, history=replace(recording.history, events=events)), budget)
+        kept = [event for event in events if event.read is None or is_strong(event.read) or event.index in settled]
+        return self.checker.check(replace(recording, history=replace(recording.history, events=kept)), budget)
 
 
 class WithoutReads(CheckerWrapper):
@@ -91,7 +92,7 @@ def without_reads(history: History) -> History:
 
 
 def final_readers(nodes: Sequence[str], mode: str) -> int:
-    """Returns through how many nodes the newest keys are finally read, or 0 if every process must read them.
+    """Returns the number of nodes through which the final reads of the newest keys go, or 0 for "every process".
 
     Under a weak guarantee, what a process may read depends on what it has done before."""
     return len(nodes) if is_strong(mode) else 0

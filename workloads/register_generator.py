@@ -59,7 +59,8 @@ class RegisterGenerator(msgspec.Struct, frozen=True):
         value = _observed_value(event)
         if value is None or self.recent[-1:] == (value,):
             return self
-        recent = (*(known for known in self.recent if known != value), value)[-RECENT_VALUES:]
+        others = [known for known in self.recent if known != value]
+        recent = (*others, value)[-RECENT_VALUES:]
         return RegisterGenerator(self.key, self.mode, self.shares, self.next_value, recent)
 
     def _put(self, context: Context, f: str, value: Any) -> Step:
@@ -124,7 +125,7 @@ def is_key(prefix: str, key: str | None) -> bool:
 def final_reads(prefix: str, mode: str, keys: Sequence[str], *, in_use: int, nodes: int = 0) -> Generator:
     """Generates final reads of the keys in use and an equal number of preceding keys.
 
-    They go through each of this many `nodes`, or else every process makes them."""
+    Each key is read through this many `nodes`, or by every process if that is 0."""
     own = [key for key in keys if is_key(prefix, key)]
     reads = [Invocation(f="read", key=key, read=mode) for key in own[-2 * in_use :]]
     return gen.each_node(reads, nodes)

@@ -61,10 +61,13 @@ def script_from_history(
             exact = _on_leader_of_role(_details(event, roles(start_ns)), event)
         elif not exact:
             exact = _details(event, {})
+        earliest_ns = max(start_ns, begins_ns)
         # A fault that was still being applied when the main phase ended is part of the run too.
-        applied_ns = event.time if event.time < ends_ns else max(start_ns, begins_ns)
-        at_ns = max(start_ns, begins_ns) if start_at_request or DELAYED_DETAILS & exact.keys() else applied_ns
-        until_ns = max(min(ended_ns.get(event.fault, ends_ns), ends_ns), applied_ns + 1)
+        applied_ns = event.time if event.time < ends_ns else earliest_ns
+        waits_for_trigger = not DELAYED_DETAILS.isdisjoint(exact)
+        at_ns = earliest_ns if start_at_request or waits_for_trigger else applied_ns
+        healed_ns = min(ended_ns.get(event.fault, ends_ns), ends_ns)
+        until_ns = max(healed_ns, applied_ns + 1)  # a fault must end after it begins
         at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
         strict = cuts_power(event.f, exact) and was_strict(event.value)
         faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event), strict=strict))
@@ -78,7 +81,8 @@ def script_from_history(
 def _begun(history: History) -> Iterator[Event]:
     """Yields the beginning of each fault that took effect, or that was still being applied when the run ended.
 
-    Such a fault has no outcome, but may be what ended the run. A trigger's actions are left to the trigger."""
+    The latter has no outcome, but may be what ended the run. The faults that a trigger injected are left out, because
+    the trigger injects them again."""
     begins = [event for event in history.nemesis if event.fault is not None and _action(event) == "begin"]
     begins = [event for event in begins if TRIGGERED_BY not in event.value]
     decided = {event.fault for event in begins if event.type is not EventType.INVOKE}
@@ -87,7 +91,7 @@ def _begun(history: History) -> Iterator[Event]:
             yield event
         elif event.fault not in decided:
             with suppress(BadInput):  # some faults choose their targets only while they are applied
-                _details(event, {})
+                _details(event, {})  # raises if the event has no targets
                 yield event
 
 
@@ -95,13 +99,14 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
     """Builds a script that repeats a simulated run whose main phase was planned from `begins_ns` to `ends_ns`.
 
     It includes the attempts that failed, because a refused membership change or a kill that found no file to damage has
-    still changed the run. Each ends when it failed, which keeps it from being retried."""
+    still changed the run. Such an attempt ends at the time of its failure, so that the nemesis does not retry it."""
     outcomes = {
         event.fault: event
         for event in history.nemesis
         if event.type is not EventType.INVOKE and _action(event) == "begin"
     }
-    # A repeating fault sees its end between two repetitions, so the request must come just before the recorded time.
+    # A repeating fault checks between two repetitions whether it must end, and that time is what was recorded. The
+    # request to end must therefore arrive just before it.
     ended_ns = {fault: time - 1 for fault, time in _request_times(history, "end").items()}
     faults = []
     for event in history.nemesis:
@@ -112,8 +117,8 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
             until_ns = ended_ns.get(event.fault, ends_ns)
             if outcome is not None and outcome.type is EventType.FAIL:
                 until_ns = outcome.time
-            span_ns = (event.time, max(min(until_ns, ends_ns), event.time + 1))
-            at_s, until_s = ((time - begins_ns) / NS for time in span_ns)
+            until_ns = max(min(until_ns, ends_ns), event.time + 1)
+            at_s, until_s = (event.time - begins_ns) / NS, (until_ns - begins_ns) / NS
             faults.append(ScriptedFault(at_s, until_s, event.f, exact=_details(event, {}), note=_note(event)))
     return Script(tuple(faults), tuple(_operations(history, begins_ns, ends_ns)))
 
@@ -122,7 +127,10 @@ def _has_acted(outcome: Event) -> bool:
     """Returns False for an attempt that had no target, or whose trigger never fired."""
     if outcome.type is not EventType.FAIL:
         return True
-    return outcome.evidence is not None and (STEPS not in outcome.value or bool(outcome.evidence["begin"]))
+    if outcome.evidence is None:
+        return False
+    is_trigger = STEPS in outcome.value
+    return not is_trigger or bool(outcome.evidence["begin"])
 
 
 def _note(event: Event) -> str:
@@ -138,22 +146,23 @@ def _timed_commands(history: History, begins_ns: int, ends_ns: int) -> Iterator[
 
 def _request_times(history: History, action: str) -> dict[str, int]:
     """Returns when this action was first requested for each fault."""
-    return {
-        event.fault: event.time
-        for event in reversed(history.nemesis)
-        if event.fault is not None and event.type is EventType.INVOKE and _action(event) == action
-    }
+    times: dict[str, int] = {}
+    for event in history.nemesis:
+        if event.fault is not None and event.type is EventType.INVOKE and _action(event) == action:
+            times.setdefault(event.fault, event.time)
+    return times
 
 
 def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
     """Returns a fault's keys for a schedule, with the roles that `names` gives in place of node names."""
     kind: Any = MethodFault if METHOD in event.value else plugins.load("fault", event.f)
-    if "group" in event.value:
+    if "group" in event.value:  # use the roles within that group, whose keys have the form NODE@GROUP
         suffix = f"@{event.value['group']}"
         names = {name.removesuffix(suffix): role for name, role in names.items() if name.endswith(suffix)} or names
     try:
         details = kind.to_schedule(event.value)
-        # For all nodes, roles would only add a need for a leader. In a stage, they could name one node twice.
+        # A fault on all nodes keeps their names, because roles would only make it wait for a leader. So does a kind
+        # with a stage, which hits each node once: after a change of leader, two roles could name the same node.
         if set(details.get("nodes", ())) == set(names) or stage_of(kind):
             names = {}
         verbatim = event.value["arguments"] if kind is MethodFault else {}  # the method would not understand a role
@@ -170,7 +179,8 @@ def _on_leader_of_role(details: Mapping[str, Any], event: Event) -> Mapping[str,
     if not role or not variant.endswith(LEADER):
         return details
     leader = [f"{LEADER}{IN_ROLE}{role}"]
-    return {**details, **{name: value for name, value in (("nodes", leader), ("groups", [leader])) if name in details}}
+    replacements = {"nodes": leader, "groups": [leader]}
+    return {name: replacements.get(name, value) for name, value in details.items()}
 
 
 def _substitute_roles(value: Any, names: Mapping[str, str]) -> Any:

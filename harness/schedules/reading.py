@@ -37,6 +37,8 @@ MAX_MB: Final = 64
 _TABLES: Final = ("fault", "operation", "load", "note")
 _TIMES: Final = ("at", "for", "until")
 _DURATIONS: Final = (*_TIMES, "after", "age", "timeout")
+_SECONDS_KEY: Final = re.compile(r"(?<!_per)_s$")
+"""Matches a key such as `offset_s`, but not a rate such as `bytes_per_s`."""
 _CONDITIONS: Final = ("begin_when", "end_when")
 _COMMON_KEYS: Final = (*_TIMES, *_CONDITIONS, "kind", "variant", "episode")
 _OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read")
@@ -96,12 +98,13 @@ def read_script(path: str, bounds: Bounds) -> Script:
     return Script(
         tuple(faults),
         tuple(sorted(operations, key=lambda operation: operation.time)),
-        tuple(sorted(timed, key=lambda timed: timed.at_s)),
+        tuple(sorted(timed, key=lambda command: command.at_s)),
         warning=_missing_value(tables["operation"], headings["operation"]),
     )
 
 
 def _tables(path: str) -> tuple[dict[str, list[dict[str, Any]]], dict[str, list[_Heading]]]:
+    """Returns the file's tables and their positions, both by the name of the table."""
     file = read_toml("The schedule", path, MAX_MB)
     check_format(file)
     if isinstance(inline := file.content.get("schedule"), dict):  # an experiment that contains its schedule
@@ -124,7 +127,7 @@ def _in_seconds(table: Mapping[str, Any]) -> dict[str, Any]:
             converted[key] = [_in_seconds(step) if isinstance(step, dict) else step for step in value]
         elif key in _CONDITIONS and isinstance(value, dict):
             converted[key] = _in_seconds(value)
-        elif isinstance(value, str) and (key in _DURATIONS or re.search(r"(?<!_per)_s$", key)):
+        elif isinstance(value, str) and (key in _DURATIONS or _SECONDS_KEY.search(key)):
             with suppress(ValueError):
                 converted[key] = to_seconds(value)
     return converted
@@ -145,14 +148,24 @@ def _fault(table: Mapping[str, Any], bounds: Bounds) -> ScriptedFault:
     if semantics not in (LINUX, LINUX_ANY_BYTE, POSIX):
         raise BadInput(f'{SEMANTICS!r} takes "{LINUX}" or "{POSIX}", not {semantics!r}')
     variant, exact = _variant_or_details(table.get("variant"), details, kind)
-    check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)
+    check_command(Begin("it", name, variant, exact=exact), {name: kind}, bounds.nodes)  # errors call the fault "it"
     begin_when, end_when = (_condition(table, key) for key in _CONDITIONS)
     if begin_when is not None and begin_when.new_leader:
         raise BadInput("'new_leader' belongs in 'end_when', because it is about the leader before the fault")
     if not isinstance(episode := table.get("episode", ""), str):
         raise BadInput(f"'episode' takes a name, not {episode!r}")
-    strict, any_byte = semantics == POSIX, semantics == LINUX_ANY_BYTE
-    return ScriptedFault(at_s, until_s, name, variant, exact, "", begin_when, end_when, episode, strict, any_byte)
+    return ScriptedFault(
+        at_s,
+        until_s,
+        name,
+        variant=variant,
+        exact=exact,
+        begin_when=begin_when,
+        end_when=end_when,
+        episode=episode,
+        strict=semantics == POSIX,
+        any_byte=semantics == LINUX_ANY_BYTE,
+    )
 
 
 def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:
@@ -175,7 +188,8 @@ def _condition(fault: Mapping[str, Any], key: str) -> Condition | None:
     fired = table.get("fired", False)
     if fired and (key != "end_when" or "steps" not in fault):
         raise BadInput("'fired' belongs in the 'end_when' of a trigger")
-    return Condition(writes, table.get("new_leader", False), table.get("all_nodes", False), timeout_s, share, fired)
+    new_leader, all_nodes = table.get("new_leader", False), table.get("all_nodes", False)
+    return Condition(writes, new_leader, all_nodes, timeout_s=timeout_s, served_share=share, fired=fired)
 
 
 def _variant_or_details(
@@ -230,6 +244,7 @@ def _check_overlaps(faults: Sequence[ScriptedFault], headings: Sequence[_Heading
 
 
 def _held(fault: ScriptedFault, bounds: Bounds) -> Sequence[str]:
+    """Returns the nodes that a fault needs for itself, as far as they are known before the run."""
     kind = bounds.load_kind(fault.kind)
     if not kind.exclusive or fault.exact is None:
         return ()
@@ -291,7 +306,9 @@ def _operation(table: Mapping[str, Any], bounds: Bounds) -> Invocation:
 
 
 def _missing_value(tables: Sequence[Mapping[str, Any]], headings: Sequence[_Heading]) -> str:
-    """Describes the first write without a value. It is not an error, because raftstorm writes a delete that way."""
+    """Returns a warning about the first write without a value, or "".
+
+    A file that raftstorm wrote gets no warning, because raftstorm records a delete that way."""
     for table, heading in zip(tables, headings, strict=True):
         if table["f"] in BLIND_WRITES and table.keys().isdisjoint(("value", "value_json")):
             reason = f"the {table['f']} has no 'value', so it sends null; if you mean that, add value_json = 'null'"

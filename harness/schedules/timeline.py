@@ -34,7 +34,7 @@ class ScriptedFault:
     strict: bool = False
     """Whether its power failures may lose whatever POSIX allows, rather than only what ext4 or XFS can."""
     any_byte: bool = False
-    """Whether they may end an append at any byte, even if they are not strict."""
+    """Whether its power failures may cut an append at any byte, even if they are not strict."""
 
     @property
     def cuts_power(self) -> bool:
@@ -101,7 +101,8 @@ class Script:
 def _begin(name: str, fault: ScriptedFault) -> ScheduledCommand:
     """Returns the command that begins a fault.
 
-    If only its end has a condition, it gets an empty one, so that its duration counts from when it took effect."""
+    If only the fault's end has a condition, the beginning gets an empty condition. The fault's duration then counts
+    from when it took effect."""
     condition = (fault.begin_when or Condition()) if fault.has_conditions else None
     command = Begin(
         name, fault.kind, fault.variant, insist=True, exact=fault.exact, strict=fault.strict, any_byte=fault.any_byte

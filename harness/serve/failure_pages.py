@@ -80,6 +80,7 @@ class Group(NamedTuple):
     """A group of failures that are symptoms of the same bug."""
 
     clearest: Occurrences
+    """The symptom that represents the group, as chosen by `_group`."""
     others: list[Occurrences]
 
 
@@ -118,13 +119,14 @@ class SearchedBug:
 
     system: str
     searches: list[tuple[str, BugEntry]]
-    """The names of the searches, newest first."""
+    """The name of each search with its description of the bug, newest first."""
     elsewhere: list[Occurrences] = field(default_factory=list)
 
     @property
     def entry(self) -> BugEntry:
-        """The latest description that has a schedule, if any has."""
-        return min((entry for _, entry in self.searches), key=lambda entry: entry.schedule is None)
+        """The latest description that has a schedule, or else the latest one."""
+        entries = [entry for _, entry in self.searches]
+        return next((entry for entry in entries if entry.schedule is not None), entries[0])
 
     def is_same(self, failure: Failure) -> bool:
         return failure.group_key == msgspec.structs.replace(self.entry.group.primary, system=self.system).group_key
@@ -165,6 +167,7 @@ def failure_page(request: Request) -> Response:
         text=text_summary,
         system_names=_system_names(store, nightly),
         rows=rows(store, found, filters),
+        # The run list's template needs these for searching and paging, which this page does not have.
         words=[],
         first=False,
         total=0,
@@ -173,7 +176,7 @@ def failure_page(request: Request) -> Response:
 
 
 def _latest_occurrence(failure: Failure, nightly: Sequence[NightlyResult]) -> CurrentFailure | None:
-    """Returns a failure as the last night that had it reported it, with its commits."""
+    """Returns the report of a failure, with its commits, from the last night in which it occurred."""
     for index, result in reversed([*enumerate(nightly)]):
         if any(seen.failure == failure for run in result.conclusive for seen in run.failures):
             reported = compare_results(result, nightly[:index], ()).failures
@@ -191,18 +194,22 @@ def _group(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup]) -> lis
     """Groups failures by bug, with the most frequent symptom first.
 
     Ties go to symptoms that clients can see, then to the bug's clearest symptom."""
-    keys = {symptom: bug.primary.group_key for bug in reversed(bugs) for symptom in bug.symptoms}
     primaries = {bug.primary for bug in bugs}
+    # A primary failure heads its own group. Any other joins the first bug that has it as a symptom.
+    keys = {primary: primary.group_key for primary in primaries}
+    for bug in bugs:
+        for symptom in bug.symptoms:
+            keys.setdefault(symptom, bug.primary.group_key)
     groups: dict[tuple[str, ...], list[Occurrences]] = {}
     for one in symptoms:
-        own_key = one.failure.group_key
-        is_own_bug = one.failure in primaries
-        groups.setdefault(own_key if is_own_bug else keys.get(one.failure, own_key), []).append(one)
-    ranked = [
-        sorted(members, key=lambda one: (-one.times, not one.failure.workload, one.failure not in primaries))
-        for members in groups.values()
-    ]
-    return [Group(first, others) for first, *others in ranked]
+        groups.setdefault(keys.get(one.failure, one.failure.group_key), []).append(one)
+
+    def clarity(one: Occurrences) -> tuple[int, bool, bool]:
+        is_seen_by_clients = bool(one.failure.workload)
+        return one.times, is_seen_by_clients, one.failure in primaries
+
+    ranked = [sorted(members, key=clarity, reverse=True) for members in groups.values()]
+    return [Group(clearest, others) for clearest, *others in ranked]
 
 
 def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory]) -> list[Occurrences]:

@@ -25,7 +25,7 @@ CONNECTION_TIMEOUT_S: Final = 2.0
 """How long a fault waits for a connection to exist."""
 POLL_INTERVAL_S: Final = 0.05
 SILENT_CHAIN: Final = "raftstorm.silent-{fault}"
-"""It lacks the prefix of the chains that healing must remove."""
+"""The iptables chain of a silent drop. Healing removes chains by a prefix that this name lacks, so the drop stays."""
 
 
 class Connection(NamedTuple):
@@ -63,8 +63,9 @@ class ShellResets:
             for (source, target), source_port, target_port in connections:
                 rules.setdefault(target, []).append(self._drop_rule(source, source_port, target_port))
                 rules.setdefault(source, []).append(self._drop_rule(target, target_port, source_port))
-            for name, own in rules.items():
-                await run(self._nodes[name], f"{INPUT_CHAIN.restore_command(chain, own)} && {INPUT_CHAIN.jump(chain)}")
+            for name in rules:
+                create_chain = INPUT_CHAIN.restore_command(chain, rules[name])
+                await run(self._nodes[name], f"{create_chain} && {INPUT_CHAIN.jump(chain)}")
         except FaultError as error:
             return evidence({}, [str(error)])
         self._silenced[fault] = [*rules]
@@ -115,12 +116,12 @@ class ShellResets:
         ]
 
     async def _reset(self, connections: Sequence[Connection]) -> Counter[str]:
-        """Returns the number of sockets that the kernel has destroyed, by link. `ss` lists only those."""
+        """Resets connections, and returns their number by link. `ss -K` prints one line per destroyed socket."""
         filters: dict[Link, list[str]] = {}
         for link, source_port, target_port in connections:
             filters.setdefault(link, []).append(f"( dport = {source_port} and sport = {target_port} )")
         commands = {
-            link.label: run(self._nodes[link.target], self._destroy_command(link, own)) for link, own in filters.items()
+            link.label: run(self._nodes[link.target], self._destroy_command(link, filters[link])) for link in filters
         }
         destroyed = await gather(self._world, commands, name="reset")
         return Counter({label: len(listing.splitlines()) for label, listing in destroyed.items()})

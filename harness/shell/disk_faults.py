@@ -151,7 +151,9 @@ def _with_text(response: Details) -> Details:
 
 
 class DiskCapability(NodeCapability):
-    """`in_use` has the nodes whose servers are known to write to their faulty disks, and is shared with triggers."""
+    """The base of the power and disk capabilities.
+
+    `in_use` has the nodes whose servers are known to write to their faulty disks, and is shared with triggers."""
 
     def __init__(self, world: World, nodes: Sequence[Node], system: System, in_use: set[str] | None = None) -> None:
         super().__init__(world, nodes, system)
@@ -165,9 +167,9 @@ class DiskCapability(NodeCapability):
             raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
 
     async def _is_disk_used(self, node: Node) -> bool:
-        written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
-        # A held call locks its directory, and would block `find`.
-        if node.server is None or node.name in self._in_use or await run(node, written):
+        find_written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
+        # The result is remembered, because `find` would block later while a trigger holds a call in that directory.
+        if node.server is None or node.name in self._in_use or await run(node, find_written):
             self._in_use.add(node.name)
         return node.name in self._in_use
 
@@ -228,7 +230,8 @@ class ShellPower(DiskCapability):
         return await self._each(self._nodes, self._verify, "verify")
 
     async def _cut(self, node: Node, after_effects: int | None, torn: Torn, everywhere: bool) -> Details:
-        """A cache that has written nothing does not make the power failure of a whole stack ineffective."""
+        """Cuts one node's power. `everywhere` is True if all nodes lose power together."""
+        # A supporting node that has written nothing, such as a cache, must not make a failure everywhere ineffective.
         may_be_unused = node.layout.data_optional or (everywhere and node.layout.supporting_ports is not None)
         if may_be_unused and not await self._is_disk_used(node):
             after_effects, torn = None, False  # there is no disk operation to wait for
@@ -242,7 +245,7 @@ class ShellPower(DiskCapability):
         state = await signal(node, pid, "KILL", "''|Z|X")
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
-        if torn and not outage["at_work"]:
+        if torn and not outage["at_work"]:  # the timeout cut the power, rather than a call of the server
             raise FaultError(
                 f"{node.name}: the server did not sync anything that could be torn within {OPERATION_WAIT_S:g} s"
             )
@@ -253,7 +256,10 @@ class ShellPower(DiskCapability):
         return {"pid": pid, "state": state, **outage}
 
     async def _request_cut(self, node: Node, command: dict[str, Any]) -> Details:
-        """Cuts the power. The disk of an earlier release's --image rejects the variants, and is always strict."""
+        """Asks the disk to cut the power, and returns its report.
+
+        An --image may have the disk of an earlier release. That disk rejects `strict` and `any_byte`, so the request
+        is repeated without them. It reports no semantics, and always has those of POSIX."""
         if self.semantics != LINUX:
             with suppress(FaultError):
                 variant = "strict" if self.semantics == POSIX else "any_byte"
@@ -350,14 +356,14 @@ class ShellDisks(CorruptibleDisks):
 
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
         await self._check_disk_used(node)
-        reads = failure is DiskFailure.READS
-        process = await self._kill(node) if reads else {"pid": await node_pid(self._system, node)}
+        restarts = failure is DiskFailure.READS  # a running server may never read its files
+        process = await self._kill(node) if restarts else {"pid": await node_pid(self._system, node)}
         _, probe = await request_disk(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
         self._failed.add(node.name)
         step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
             raise FaultError(f"{node.name}: the probe's {step} returned {probe[step]} instead of {error}")
-        started = await self._try_start(node) if reads else {}
+        started = await self._try_start(node) if restarts else {}
         return {**process, "probe": probe, **started}
 
     async def _synced_files(self, node: Node) -> Sequence[SyncedFile]:
@@ -371,8 +377,8 @@ class ShellDisks(CorruptibleDisks):
     async def _repair(self, node: Node) -> Details:
         repaired, before, probe = await request_disk(node, REPAIR, _CLEAR_FAULTS, PROBE)
         self._check_healthy(node, probe)
-        response = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
-        return {**repaired, **response, "probe": probe, **await self._kill_if_disabled(node)}
+        sync_stats = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
+        return {**repaired, **sync_stats, "probe": probe, **await self._kill_if_disabled(node)}
 
     async def _kill_if_disabled(self, node: Node) -> Details:
         """Kills a server that stopped serving at a disk error but did not exit, so that it is restarted too."""
@@ -425,7 +431,10 @@ def choose_damage(
     the newest log file looks like a torn write, which a correct system discards. So the last file by path is never
     truncated, and its bits are flipped only before data that was synced later.
     """
-    *older, last = sorted(files) or [SyncedFile("", 0, 0)]
+    by_path = sorted(files)
+    if not by_path:
+        return None
+    *older, last = by_path
     candidates = [(file.path, file.size) for file in older]
     if corruption is Corruption.BIT_FLIP:
         candidates.append((last.path, last.settled))

@@ -110,6 +110,6 @@ async def run_program(
         after,
     )
     output = await run(node, " && ".join(step for step in steps if step), input=program_bytes, timeout_s=TIMEOUT_S)
-    first, _, rest = output.partition("\n")
-    response: dict[str, Any] = json.loads(first)
+    first_line, _, rest = output.partition("\n")
+    response: dict[str, Any] = json.loads(first_line)
     return response, rest

@@ -1,6 +1,7 @@
 """Finds out whether a node is up, including a node of a supporting role, to which the system's client cannot talk.
 
-A node's `supporting_ports` are None if it serves clients. Otherwise they are its own ports, of which a worker has none.
+A node's `supporting_ports` are None if it serves clients. Otherwise they are the ports on which it listens. For a
+worker, they are empty.
 """
 
 from __future__ import annotations
@@ -48,7 +49,9 @@ async def node_status(world: World, system: System, node: Node, *, timeout_s: fl
 
 
 async def _is_up(system: System, node: Node) -> bool:
-    """A worker has no port, so it is up once it has connected to something. Before that, a fault would test nothing."""
+    """Returns whether a supporting node has finished starting. Before that, a fault would test nothing.
+
+    A worker has no port, so it is up once it has connected to something."""
     is_worker = not node.layout.supporting_ports
     if is_worker:
         wait_s = max(MIN_CONNECT_WAIT_S, CONNECT_WAIT_SHARE * traits(system).startup_timeout_s)
@@ -58,10 +61,10 @@ async def _is_up(system: System, node: Node) -> bool:
 
 async def is_listening(node: Node) -> bool:
     """Returns whether the server listens on its client port, or on one of its `supporting_ports`."""
-    watched = node.layout.supporting_ports
-    ports = "|".join(f"{port:04X}" for port in ([node.layout.client_port] if watched is None else watched))
-    listening = f"grep -qsE ':({ports}) [0-9A-F]+:0000 {_LISTEN} ' /proc/net/tcp /proc/net/tcp6"
-    return not ports or (await node.control.run(listening)).exit_code == 0
+    ports = [node.layout.client_port] if node.layout.supporting_ports is None else node.layout.supporting_ports
+    any_port = "|".join(f"{port:04X}" for port in ports)
+    find_listener = f"grep -qsE ':({any_port}) [0-9A-F]+:0000 {_LISTEN} ' /proc/net/tcp /proc/net/tcp6"
+    return not ports or (await node.control.run(find_listener)).exit_code == 0
 
 
 async def wake(world: World, system: System, node: Node, *, timeout_s: float) -> None:

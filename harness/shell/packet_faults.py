@@ -4,8 +4,9 @@ Faults on the same link are combined and heal independently. Pings from the sour
 corruption is verified by the receiver's checksum errors. After healing, pings must return once, in order and as fast as
 before. Links on which another fault hides these effects are not measured.
 
-The evidence of both steps also counts the packets other than pings that the fault has affected so far. Pings
-cannot show a held connection, so its evidence is the agent's count of the packets that it has held.
+The evidence of injecting and of healing also counts the packets other than pings that the fault has affected so far.
+Pings cannot show a fault that holds back one connection. Its evidence is the number of held packets, as counted by the
+program that impairs them on the receiving node.
 """
 
 from __future__ import annotations
@@ -50,7 +51,8 @@ BANDWIDTH_TOLERANCE: Final = 1.3
 ExpectedAndTotal = tuple[Impairment, Impairment]
 """The impairment to verify on a link, and the link's total impairment."""
 PingStats = dict[str, Any]
-"""The ping statistics of one link."""
+"""The ping statistics of one link. "shown" is True if the pings showed the expected effects, and the first element of
+"round_trip_ms" is the fastest round trip."""
 
 
 class ShellPackets:
@@ -68,7 +70,7 @@ class ShellPackets:
         self._initial_checksum_errors: dict[str, dict[str, int]] = {}
         """The ICMP checksum errors at the start of each fault, by node."""
         self._affected: dict[str, Details] = {}
-        """The last count of each fault that is being healed, which outlives the fault's rules."""
+        """The affected packets of each fault that is being healed. Removing its rules discards their counters."""
         self._baseline_ms: dict[Link, float] = {}
         """The fastest round trip of each link without faults."""
         self._baseline_lock = Lock(world)
@@ -117,7 +119,8 @@ class ShellPackets:
             measured, errors = await self._verify_unimpaired(self._baseline_ms)  # empty if there never was a fault
         except FaultError as error:
             return evidence({}, [str(error)])
-        return evidence({"links": by_link(measured)}, [*(error for each in left.values() for error in each), *errors])
+        leftovers = [error for node_errors in left.values() for error in node_errors]
+        return evidence({"links": by_link(measured)}, leftovers + errors)
 
     # Adding, removing
 
@@ -136,14 +139,14 @@ class ShellPackets:
         applied = await self._on_targets(fault, lambda name: self._add(name, fault), "impair")
         if not applied.effective:
             return applied
-        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3), **took_effect(self._world, start_ns)}
+        timing = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3), **took_effect(self._world, start_ns)}
         if self._holds_connection(fault):
-            return evidence(applied.details | after | {AFFECTED: by_link(dict.fromkeys(links, 0))}, [])
+            return evidence(applied.details | timing | {AFFECTED: by_link(dict.fromkeys(links, 0))}, [])
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
         result = await self._verify(fault, links)
         while not result.effective and self._world.now() < deadline_ns:
             result = await self._verify(fault, links)
-        details = applied.details | after | result.details | await self._count_affected(fault)
+        details = applied.details | timing | result.details | await self._count_affected(fault)
         return Evidence(effective=result.effective, details=details, reason=result.reason)
 
     async def _count_affected(self, fault: str) -> Details:
@@ -154,7 +157,8 @@ class ShellPackets:
 
     async def _verify(self, fault: str, links: Sequence[Link]) -> Evidence:
         """Measures a fault's effects on the links where no other fault hides them."""
-        own, total = self._active[fault], {link: self._total_impairment(link) for link in links}
+        own = self._active[fault]  # this fault's impairment of each link
+        total = {link: self._total_impairment(link) for link in links}
         measured = await self._measure(own, total)
         cut = await self._cut(link for link in links if not measured[link]["answered"])
         clogged = [link for link in links if total[link].clogged and not own[link].clogged]
@@ -167,8 +171,8 @@ class ShellPackets:
         errors = [f"{link.label} {error}" for link, error in missing.items() if error]
         if not open_links:
             errors.append("other faults cut or clog all of these links")
-        shown = {name: value for name, value in details.items() if value}
-        return evidence(shown, errors + missing_checksum_errors(checksum_errors))
+        non_empty = {name: value for name, value in details.items() if value}
+        return evidence(non_empty, errors + missing_checksum_errors(checksum_errors))
 
     async def _add(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
@@ -185,7 +189,8 @@ class ShellPackets:
             response = await self._queue.remove_fault(name, fault, self._peers(name))
             before = self._kernels.get(fault, {}).get(name, {})
             after = response.pop("kernel", {})
-            return response | {"kernel": {count: after[count] - before.get(count, after[count]) for count in after}}
+            increases = {counter: value - before.get(counter, value) for counter, value in after.items()}
+            return response | {"kernel": increases}
 
     def _peers(self, name: str) -> dict[str, Impairment]:
         """Returns the total impairment of each link to this node, by source."""
@@ -193,7 +198,7 @@ class ShellPackets:
         return {source: self._total_impairment(Link(source, name)) for source in _sources(links, name)}
 
     def _total_impairment(self, link: Link) -> Impairment:
-        """Returns a link's total impairment."""
+        """Combines the impairments of all faults on a link."""
         return combine(self._active[fault][link] for fault in self._applied_faults() if link in self._active[fault])
 
     def _applied_faults(self) -> list[str]:
@@ -209,7 +214,9 @@ class ShellPackets:
     # Verification
 
     async def _measure_baseline(self) -> None:
-        """Measures the baseline of the unimpaired links that have none yet."""
+        """Measures the baseline of the unimpaired links that have none yet.
+
+        After the first measurement, missing baselines are added only while no fault is active."""
         unknown = [
             link
             for link in self._all_links()
@@ -235,11 +242,13 @@ class ShellPackets:
 
     async def _measure_from(self, source: str, targets: Mapping[str, ExpectedAndTotal]) -> dict[str, PingStats]:
         by_address = {peer_host_and_port(self._nodes[target])[0]: target for target in targets}
-        links = {each: [one.as_dict() for one in targets[target]] for each, target in by_address.items()}
+        links = {
+            address: [impairment.as_dict() for impairment in targets[target]] for address, target in by_address.items()
+        }
         max_delay_s = max(total.delay_s + total.jitter_s + total.slow_s for _, total in targets.values())
         seconds = min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s)
         response, _ = await run_program(self._nodes[source], PROGRAM, "measure", {"links": links, "seconds": seconds})
-        return {by_address[each]: response[each] for each in response}
+        return {by_address[address]: stats for address, stats in response.items()}
 
     async def _cut(self, silent: Iterable[Link]) -> list[Link]:
         """Returns the links that are fully partitioned rather than merely lossy."""

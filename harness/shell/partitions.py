@@ -6,7 +6,7 @@ A cut is verified when probes get no response and the rule has blocked traffic; 
 another fault cuts the same link. Healing is verified when the rule is gone and a probe succeeds; the probe is skipped
 while another fault cuts either direction.
 
-The evidence of both steps also counts the traffic other than probes that the cut has affected so far.
+The evidence of cutting and of healing also counts the traffic other than probes that the cut has affected so far.
 """
 
 from __future__ import annotations
@@ -48,8 +48,9 @@ class ShellNetwork:
         self._nodes = by_name(nodes)
         self._cuts: dict[str, frozenset[Link]] = {}
         self._affected: dict[str, Details] = {}
+        """The affected traffic of each fault that is being healed. Removing its rules discards their counters."""
         self._unblocked: dict[str, Details] = {}
-        """The last count of each fault that is being healed, which outlives the fault's rules."""
+        """When the rules of each fault that is being healed were removed."""
 
     async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
         # Recorded first, so that a partly applied cut is healed too.
@@ -108,16 +109,16 @@ class ShellNetwork:
         return healed
 
     async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
-        targets = self._sources_by_target(links)
+        sources = self._sources_by_target(links)
         bypasses = await self._bypasses(fault, links)
         with suppress(FaultError):  # the rules are gone if the cut failed, or if this is not the first attempt
-            self._affected[fault] = affected_evidence(await self._count(fault, targets))
-        unblocks = {name: self._blocker.unblock(self._nodes[name], fault) for name in targets}
+            self._affected[fault] = affected_evidence(await self._count(fault, sources))
+        unblocks = {target: self._blocker.unblock(self._nodes[target], fault) for target in sources}
         start_ns = self._world.now()
         await gather(self._world, unblocks, name="heal")
         # Only the first attempt's time counts, because a later one finds the rules already gone.
         unblocked = self._unblocked.setdefault(fault, took_effect(self._world, start_ns))
-        leftovers = await self._leftovers(targets)
+        leftovers = await self._leftovers(sources.keys())
         outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
         kept = [
             f"{name} still has the rules of {fault}"
@@ -218,7 +219,7 @@ def direct_connections(sockets: Sequence[Socket], links: Collection[Link]) -> It
     ends = {(s.host, s.port, s.remote_host, s.remote_port): s for s in tcp if s.state == ESTABLISHED}
     for client in ends.values():
         server = ends.get((client.remote_host, client.remote_port, client.host, client.port))
-        if server is None or not {(client.node, server.node), (server.node, client.node)} & set(links):
+        if server is None or {(client.node, server.node), (server.node, client.node)}.isdisjoint(links):
             continue
         # Each connection appears once from each end. The server is the end that listens, if only one does.
         if (server.node, server.port) in listening or (client.node, client.port) not in listening:

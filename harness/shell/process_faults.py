@@ -26,6 +26,7 @@ STATUS_TIMEOUT_S: Final = 1.0
 POLL_INTERVAL_S: Final = 0.1
 _CHILD_KILLER: Final = Path(child_killer.__file__).read_text("utf-8")
 POLICY_DELAY_S: Final = 0.5
+"""The pause between attempts to start a service whose restart policy retries after a failure."""
 
 
 class ShellProcesses(NodeCapability):
@@ -81,7 +82,9 @@ class ShellProcesses(NodeCapability):
         """Returns the signal and the grace period. A container's own settings override the system's."""
         declared = traits(self._system)
         name, grace_s = (None, None) if node.server is None else node.server.stop_settings
-        return name or declared.stop_signal, declared.stop_grace_period_s if grace_s is None else grace_s
+        if grace_s is None:
+            grace_s = declared.stop_grace_period_s
+        return name or declared.stop_signal, grace_s
 
     async def _exits_by(self, node: Node, pid: int, deadline_ns: float) -> bool:
         while await process_state(node, pid) != GONE:
@@ -95,7 +98,9 @@ class ShellProcesses(NodeCapability):
         return {"pid": await node_pid(self._system, node) or await start_node(self._system, node)}
 
     async def _restart(self, node: Node) -> Details:
-        """A service may rely on its restart policy to wait for others, which may be starting at the same time."""
+        """Starts the server and waits for its response. A failed start is retried if its restart policy says so.
+
+        A service may rely on that policy to wait for its dependencies, which may be starting at the same time."""
         if node.layout.dependencies and node.server is not None and node.server.restart_policy.on_failure:
             deadline_ns = self._world.now() + int(STARTUP_TIMEOUT_S * 1e9)
             while self._world.now() < deadline_ns:
@@ -114,14 +119,14 @@ class ShellProcesses(NodeCapability):
         return {"pid": pid, "answered_after_s": round((self._world.now() - start_ns) / 1e9, 3)}
 
     async def _wait_for_response(self, node: Node, pid: int) -> None:
-        deadline_s = max(traits(self._system).startup_timeout_s, STARTUP_TIMEOUT_S)
-        deadline_ns = self._world.now() + int(deadline_s * 1e9)
+        timeout_s = max(traits(self._system).startup_timeout_s, STARTUP_TIMEOUT_S)
+        deadline_ns = self._world.now() + int(timeout_s * 1e9)
         while await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S) is None:
             if await process_state(node, pid) == GONE:
                 raise FaultError(f"{node.name}: the server process {pid} exited unexpectedly; see its log")
             late_ns = self._world.now() - deadline_ns
-            if late_ns > 0 and late_ns > await cpu_wait_s(node, pid) * 1e9:
-                raise FaultError(f"{node.name}: process {pid} has not responded for {deadline_s:g} s")
+            if late_ns > 0 and late_ns > await cpu_wait_s(node, pid) * 1e9:  # waiting for a CPU extends the deadline
+                raise FaultError(f"{node.name}: process {pid} has not responded for {timeout_s:g} s")
             await self._world.sleep(POLL_INTERVAL_S)
 
     async def _pause(self, node: Node) -> Details:

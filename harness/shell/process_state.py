@@ -18,7 +18,8 @@ _POLL_S: Final = 0.02
 
 def state_command(pid: int) -> str:
     """Returns a command that prints a process's state letter (R, S, T, ...), or nothing if it is gone."""
-    # A paused entrypoint script is in state t, because the clock launcher traces it. So every t becomes T first.
+    # A paused entrypoint script is in state t rather than T, because the clock launcher traces it. So sed first turns
+    # every t into T, which also turns "State" into "STaTe".
     return f"sed -n 'y/t/T/; s/^STaTe:[[:space:]]*\\(.\\).*/\\1/p' /proc/{pid}/status 2>/dev/null"
 
 
@@ -34,7 +35,7 @@ async def cpu_wait_s(node: Node, pid: int) -> float:
 
 
 async def is_ignored_by_pid_1(node: Node, pid: int, name: str) -> bool:
-    """Returns True if the kernel would drop a signal to this process as PID 1: it neither handles nor awaits it.
+    """Returns True if this process neither handles nor awaits a signal, which the kernel would then drop for PID 1.
 
     A process in sigtimedwait(2), such as tini, does not show which signals it awaits, so it gets them all."""
     number = name if name.isdecimal() else f"$(bash -c 'kill -l \"$0\"' {shlex.quote(name)})"

@@ -1,4 +1,4 @@
-"""Reads the TCP sockets of a node's network namespace, which a compose service shares with its holder."""
+"""Reads the TCP sockets of a node's network namespace. A compose service shares it with a helper container."""
 
 from __future__ import annotations
 
@@ -38,9 +38,10 @@ class _Socket(NamedTuple):
 
 
 async def read_sockets(node: Node) -> Sockets:
-    """Raises ControlError."""
+    """Lists a node's sockets with `ss`, and the hosts that it has contacted with `ip`. Raises ControlError."""
     listing = await run_checked(node, "list the sockets", "ss -Htan && echo - && ip -4 neighbour")
-    table, _, neighbours = f"\n{listing}".replace("[::ffff:", "[").partition("\n-\n")
+    with_plain_ipv4 = listing.replace("[::ffff:", "[")  # an IPv6 socket shows IPv4 addresses with this prefix
+    table, _, neighbours = f"\n{with_plain_ipv4}".partition("\n-\n")  # the table may be empty
     sockets = [_parse(line) for line in table.strip().splitlines()]
     listeners = [each for each in sockets if each.state == "LISTEN"]
     loopback = [each for each in listeners if each.host.startswith("127.") or each.host == "::1"]
@@ -75,8 +76,8 @@ async def is_starting(node: Node, limit_s: float) -> bool:
     It returns False from `limit_s` after the start, since a scheduler may have nothing to do for hours."""
     recent = f"find {node.layout.state} -name {_OPENED_FILE} -newermt '-{round(limit_s)} seconds' -exec cat {{}} +"
     output = await run_checked(node, "count the connections", f"{recent}; {_COUNT_OPENED}")
-    *before, now = map(int, output.split())  # the count at the start is missing if that was too long ago
-    if not before or now > before[0]:
+    *opened_at_start, opened_now = map(int, output.split())  # the first count is missing after `limit_s`
+    if not opened_at_start or opened_now > opened_at_start[0]:
         return False
     sockets = await read_sockets(node)
     return not (sockets.listening or sockets.established)

@@ -40,8 +40,8 @@ RECOVERY_TIMEOUT_S: Final = 10.0
 def capabilities(cluster: SimulatedCluster, busy: Callable[[], Collection[str]] | None = None) -> Capabilities:
     """Returns the fault injection capabilities of a simulated cluster.
 
-    `busy` returns the nodes that other faults are affecting. Only triggers need it, and they are left out without it,
-    because they make the network remember messages."""
+    `busy` returns the nodes that other faults are affecting. Only triggers need that. Without `busy`, the cluster gets
+    no triggers, which saves the network from remembering messages."""
     system, processes = SimulatedSystem(cluster), SimulatedProcesses(cluster)
     membership = system.membership(cluster.world, cluster.nodes)
     replacements = system.replacements(cluster.world, cluster.nodes, processes, membership)
@@ -210,7 +210,7 @@ class SimulatedPackets:
 
     def _apply_impairments(self, links: Iterable[Link]) -> None:
         for link in links:
-            impairments = (impairment for others, impairment in self._active.values() if link in others)
+            impairments = [impairment for fault_links, impairment in self._active.values() if link in fault_links]
             self.cluster.network.impair(link, combine(one for one in impairments if not one.clogged))
 
     def _describe(self, link: Link) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Runs one experiment in virtual time, in one process and from one seed.
 
-    choose the swarm -> start -> wait for a leader -> clients and faults -> heal -> final reads -> final checks
+    choose random settings -> start -> wait for a leader -> clients and faults -> heal -> final reads -> final checks
 
 The coordinator is the same as in real runs. Each violated invariant is recorded as a finding. A safety violation also
 ends the run at once, unless it is an expected one that has done no harm yet.
@@ -72,7 +72,7 @@ class Simulated:
     """The result of a simulation: the content of a run directory, held in memory. Times are in virtual nanoseconds."""
 
     experiment: Experiment
-    """The options after the swarm's choices."""
+    """The options, including those that swarm testing chose at random."""
     script: Script | None = None
     """The schedule that replaced random faults, if any."""
     history: list[bytes] = field(default_factory=list)
@@ -95,7 +95,9 @@ class Simulated:
     steps: int = 0
     """The number of node inputs that were checked."""
     windows: Mapping[str, int] = field(default_factory=dict)
-    """How often each protocol window was entered or interrupted before the final reads, if they were tracked."""
+    """How often each window was entered or interrupted before the final reads, if they were tracked.
+
+    A window is a short, vulnerable stage of the protocol on one node (triggers/windows.py)."""
     digest: str = ""
     """A hash of the whole run, for verifying determinism."""
 
@@ -142,7 +144,7 @@ class Simulation:
         self._healed = False
         self._final_reads: Counter[EventType] = Counter()
         self._delaying: list[SimulatorViolation] = []
-        """The findings after which the final checks would prove nothing."""
+        """The findings that are unexpected, or may stall the cluster. After one, the final checks prove nothing."""
         self._implementation = implementation or open_implementation(plan)
         try:
             self._prepare(restrict_faults(plan, self._implementation.features), observer, world)
@@ -309,7 +311,7 @@ class Simulation:
     def _observe(self, event: Event) -> None:
         """Counts the outcomes of the final reads."""
         if self._healed and event.process != NEMESIS:
-            # A working cluster may report an expired session or lease. The probe checks that leases can be held.
+            # A working cluster may report an expired session or lease. The final checks test that leases can be held.
             answered = event.error in ("session-expired", "lease-expired")
             self._final_reads[EventType.OK if answered else event.type] += 1
 
@@ -331,7 +333,7 @@ class Simulation:
     def _find(self, kind: str, rule: str, text: str, **details: Any) -> None:
         """Records that the invariant `rule` was violated."""
         if self.outcome.phases and self.outcome.phases[-1]["name"] == PROBING:
-            text = f"during the final checks, {text}"  # its faults and requests are not in the history
+            text = f"during the final checks, {text}"  # the history lacks the faults and requests of those checks
         finding = SimulatorViolation(kind, text, self._world.now(), rule, details)
         self.outcome.findings.append(finding)
         if may_delay(rule) or not self._is_expected(kind, rule, text):

@@ -81,9 +81,7 @@ class BaseSystem(ABC):
             raise BadInput(f"log_events of {self.name} must be a dict of regular expressions by name, not {events!r}.")
         _check_patterns(f"log_events of {self.name}", list(events.values()))
         commands = traits(self).leader_commands
-        if not isinstance(commands, Mapping) or not all(
-            isinstance(each, str | list | tuple) for each in commands.values()
-        ):
+        if not isinstance(commands, Mapping) or not all(map(_is_command, commands.values())):
             raise BadInput(f"leader_commands of {self.name} must be a dict of commands by role, not {commands!r}.")
         if options.get("source") is not None:
             raise BadInput(f"--system {self.name} does not support --node-source: it does not run from source.")
@@ -129,6 +127,10 @@ class TunableSystem(BaseSystem):
         return {name: getattr(self, name) for name in declared if getattr(self, name) != declared[name].default}
 
 
+def _is_command(value: object) -> bool:
+    return isinstance(value, str | list | tuple)
+
+
 def _check_patterns(label: str, patterns: object) -> None:
     if not isinstance(patterns, tuple | list) or not all(isinstance(pattern, str) for pattern in patterns):
         raise BadInput(f"{label} must be a tuple of regular expressions as strings, not {patterns!r}.")
@@ -145,7 +147,8 @@ async def try_operation(session: Any, mode: str) -> None:
     Raises Definite (no effect) or Indefinite (unknown outcome)."""
     for name in ("read", "set_read", "counter_read", "published", "owners", "read_together"):
         if hasattr(session, name):
-            await getattr(session, name)([PROBE_KEY] if name == "read_together" else PROBE_KEY, mode=mode, min_index=0)
+            key_or_keys = [PROBE_KEY] if name == "read_together" else PROBE_KEY
+            await getattr(session, name)(key_or_keys, mode=mode, min_index=0)
             return
     for name, arguments in {"dequeue": [PROBE_KEY], "generate": [], "acquire": [PROBE_KEY]}.items():
         if hasattr(session, name):

@@ -43,6 +43,7 @@ class FolderStore:
     def __init__(self, folder: Path) -> None:
         self._folder = str(folder)
         self._files: dict[Inode, int] = {}
+        """The open file descriptors, oldest first."""
 
     def read(self, inode: Inode, offset: int, size: int) -> bytes:
         return os.pread(self._open(inode), size, offset)

@@ -141,7 +141,8 @@ class Control:
 
     async def _cut(self, pid: int, seed: int, after: int | None, within_s: float, **how: Any) -> dict[str, Any]:
         """Cuts the power, and reports what was lost. `how` holds `tear`, `strict` and `any_byte`."""
-        cut, held = PowerCut(pid, Random(seed), calls_left=after or 0, **how), self._disk.calls.held
+        cut = PowerCut(pid, Random(seed), calls_left=after or 0, **how)
+        held = self._disk.calls.held
         report = _describe(held)
         if after is not None or cut.tear:
             outage, report["at_work"] = await self._cut_later(cut, within_s)
@@ -151,7 +152,9 @@ class Control:
         return {"semantics": "posix" if cut.strict else "linux", **_describe_outage(outage), **report}
 
     async def _cut_later(self, cut: PowerCut, within_s: float) -> tuple[Outage, bool]:
-        """Lets the server's calls trigger a cut, or else the timeout. Returns the outage, and whether a call did."""
+        """Cuts the power at a later call of the server, or at the timeout.
+
+        Returns the outage, and True if it happened at a call."""
         self._disk.end_trigger()
         self._disk.trigger = cut
         await cut.fired.wait(within_s)
@@ -181,7 +184,7 @@ def _describe_outage(outage: Outage) -> dict[str, Any]:
 
 
 def _shortened(changes: list[Unsynced]) -> list[dict[str, str]]:
-    """Limits a list of undone changes. Those of files that the server had removed matter least, and go first."""
+    """Limits a list of undone changes. Those of files that the server had removed are the first to be omitted."""
     if len(changes) > _MAX_REPORTED:
         removed = {change.path for change in changes if change.kind == "removing"}
         changes = sorted(changes, key=lambda change: change.path in removed)

@@ -29,6 +29,7 @@ MAX_POINTS: Final = 500
 MAX_TIMES: Final = 50
 """How many of its latest times are kept for each point."""
 _NUMBER: Final = re.compile(r"(?<![a-z])[0-9a-f]*\d[0-9a-f]*(?![a-z])|\d+")
+"""This matches a hexadecimal number that is not part of a word, or else a run of digits."""
 _LONG_WORD: Final = re.compile(r"[A-Za-z#]{6,}")
 _READABLE: Final = re.compile(r"#?(?:[A-Z]+|(?:[a-z]{2,})?(?:[A-Z][a-z]{2,})*|[a-z]{3,}#[a-z]{3,})#?")
 """This matches words in capitals, in lower case and in camel case, once their numbers are left out."""
@@ -40,7 +41,7 @@ class Point(NamedTuple):
     unsynced: tuple[Unsynced, ...] = ()
 
     def is_at(self, wanted: Point) -> bool:
-        """Returns True if this point has the `wanted` call and path, if any, and all of its unsynced changes."""
+        """Returns True if this point has all unsynced changes of `wanted`, and its call and path if it names a call."""
         if wanted.call and (wanted.call, wanted.path) != (self.call, self.path):
             return False
         return {*wanted.unsynced} <= {*self.unsynced}
@@ -67,7 +68,8 @@ class Call(NamedTuple):
 @lru_cache(maxsize=4096)
 def without_numbers(text: str) -> str:
     """Replaces numbers, and random names such as those of mkstemp(3), with "#"."""
-    return _LONG_WORD.sub(lambda word: word[0] if _READABLE.fullmatch(word[0]) else "#", _NUMBER.sub("#", text))
+    masked = _NUMBER.sub("#", text)
+    return _LONG_WORD.sub(lambda word: word[0] if _READABLE.fullmatch(word[0]) else "#", masked)
 
 
 def _generalize(change: Unsynced) -> Unsynced:
@@ -75,7 +77,8 @@ def _generalize(change: Unsynced) -> Unsynced:
 
 
 def describe_call(volume: Volume, name: str, path: str) -> Call:
-    # Writes are too frequent to examine the volume for each, and a crash at the next sync can lose all that they can.
+    # A write lists no unsynced changes, because writes are too frequent to examine the volume for each. Nothing is
+    # missed: a crash at the next sync can lose everything that a crash at the write can.
     return _describe_call(name, path, () if name == WRITE else tuple(volume.at_risk()))
 
 
@@ -92,7 +95,7 @@ class _Tally:
 
 
 class Occurrences:
-    """How often each crash point has tally, and when it last did."""
+    """How often each crash point has occurred, and when it last did."""
 
     def __init__(self) -> None:
         self._points: dict[Point, _Tally] = {}

@@ -47,7 +47,7 @@ class Extents:
         if first >= stop:
             return
         left, right = bisect_left(self._edges, first), bisect_right(self._edges, stop)
-        edges = []  # one is needed wherever the neighboring block differs from the new ones
+        edges = []  # an end of the range needs an edge if the block beyond it is in the opposite state
         if _is_inside(left) != present:
             edges.append(first)
         if _is_inside(right) != present:

@@ -82,7 +82,7 @@ class SyncStats:
 class _Handle:
     inode: Inode
     error: int | None
-    """Linux reports a failure to store a file's pages once to each of its descriptors, at their next sync."""
+    """The errno for the next sync. Linux reports a failure to store a file's pages once to each of its descriptors."""
 
 
 class FileSystem:
@@ -104,7 +104,7 @@ class FileSystem:
         """The calls that a real file system would have served, with the time at which each was last refused."""
         self._store_path = store_path
         self._positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
-        """The volume's position in each of the last seconds."""
+        """The volume's position (the number of its latest change) in each of the last seconds."""
         self._rng = Random()
         self._handles: dict[int, _Handle] = {}
         self._last_handle = 0
@@ -330,7 +330,7 @@ class FileSystem:
             self._fail_writeback(inode, error)
         else:
             self.volume.sync_file(inode, data_only=bool(flags & fuse.SYNC_DATA_ONLY))
-        if error := opened.error:
+        if error := opened.error:  # `_fail_writeback` has set it, just now or earlier
             opened.error = None
             self._unreported.pop(inode, None)
             raise os_error(error)
@@ -370,6 +370,7 @@ class FileSystem:
         fail_if(self.faults.off or self.outage is not last_outage, errno.EIO)
 
     def _fail_writeback(self, inode: Inode, error: int) -> None:
+        """Fails to store a file's unsynced pages, and leaves the error for the next sync of each of its handles."""
         self.volume.fail_sync(inode)
         self._unreported[inode] = error
         for handle in self._handles.values():
@@ -410,7 +411,9 @@ class FileSystem:
     def _advance_trigger(self, *, syncing: bool) -> None:
         """Counts one operation toward the pending power failure, and cuts the power when it is due."""
         trigger = self.trigger
-        if trigger is None or (trigger.tear and not (syncing and self.volume.can_tear())):
+        if trigger is None:
+            return
+        if trigger.tear and not (syncing and self.volume.can_tear()):  # only a sync that can be torn counts
             return
         if trigger.calls_left == 0:
             try:

@@ -34,6 +34,7 @@ class Watch:
 
     call: str | None
     path: str | None
+    """A glob pattern for the call's path or its last parts. None, here or in `call`, matches anything."""
     points: list[Point]
     """If there are any, the call must be at one of them."""
     other_than: set[Point]
@@ -59,6 +60,8 @@ class Watch:
 
 @dataclass
 class _Disturbance:
+    """A request to stall or fail one call."""
+
     outcome: str
     """`STALL`, or a key of `ERRORS`."""
     call: Call | None = None
@@ -73,7 +76,9 @@ class HeldCalls:
         self._watches: list[Watch] = []
         self._disturbance: _Disturbance | None = None
         self._released = Event()
+        """Set to ask the held call to continue."""
         self._hold_ended = Event()
+        """Set once the held call has continued, which lets the other calls follow."""
         self._stall_ended = Event()
 
     async def watch(self, watch: Watch, within_s: float) -> Call | None:
@@ -148,7 +153,7 @@ class HeldCalls:
         self.held, self._released, self._hold_ended = call, Event(), Event()
         deadline, was_running = time.monotonic() + MAX_HOLD_S, False
         while not (self._released.is_set or watch.is_stopped or time.monotonic() > deadline):
-            # The kernel lets a process die or stop only once its call has returned.
+            # End the hold when the server is killed or paused, which takes effect only once its call has returned.
             running = _is_running(watch.pid_file)
             if was_running and not running:
                 break
@@ -174,7 +179,7 @@ def _is_killed_or_stopped(status: dict[str, str]) -> bool:
 
 
 def _read_status(task: Path) -> dict[str, str]:
-    """Returns nothing for a thread that has just ended."""
+    """Returns the fields of a thread's status in /proc, or none if the thread has just ended."""
     try:
         lines = (task / "status").read_text(errors="replace").splitlines()
     except OSError:

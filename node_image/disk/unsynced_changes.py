@@ -113,7 +113,7 @@ def has_unwritten_bytes(size: int, changes: Sequence[Change]) -> bool:
             limit = min(limit, change.size)
         elif isinstance(change, Write):
             written.append((change.offset, min(change.end, limit)))
-    filled = min(size, limit)
+    filled = min(size, limit)  # the length of the prefix that has no gap
     for begin, end in sorted(written):
         if begin <= filled:
             filled = max(filled, end)
@@ -152,7 +152,8 @@ def survivors(changes: Sequence[Change], size: int, rng: Random, *, any_byte: bo
     if not size and rng.random() < EMPTY_FILE_PROBABILITY:
         return []
     kept = list(changes[: rng.randint(0, len(changes))])
-    if len(kept) < len(changes) and isinstance(first_lost := changes[len(kept)], Write):
+    first_lost = changes[len(kept)] if len(kept) < len(changes) else None
+    if isinstance(first_lost, Write):
         lengths = _tear_lengths(first_lost, size_after(size, kept), any_byte)
         if lengths and rng.random() < TORN_WRITE_PROBABILITY:
             kept.append(lengths.cut(first_lost, rng))
@@ -175,7 +176,8 @@ def torn(
         return [*earlier, lengths.cut(write, rng)]
     pieces = [piece for _, piece in split(write)]
     del pieces[rng.randrange(len(pieces))]
-    return [*earlier, Resize(size_after(size, [*earlier, write]), write.at), *pieces]
+    full_size = Resize(size_after(size, [*earlier, write]), write.at)  # in case the missing sector is the last
+    return [*earlier, full_size, *pieces]
 
 
 def can_tear(changes: Sequence[Change], size: int) -> bool:

@@ -319,7 +319,8 @@ class Volume:
     def sync_file(self, inode: Inode, *, data_only: bool = False) -> None:
         """Serves fsync, or with `data_only` fdatasync."""
         node = self._flush(inode)
-        if node.allocated_at > self._committed or (not data_only and node.changed_at > self._committed):
+        metadata_at = node.allocated_at if data_only else max(node.allocated_at, node.changed_at)
+        if metadata_at > self._committed:
             self._committed = self.position
 
     def sync_folder(self, folder: Inode) -> None:
@@ -338,13 +339,14 @@ class Volume:
             self._sync_names(self._names.steps_until(self._committed))
 
     def _sync_names(self, steps: int) -> None:
+        """Makes this many of the oldest unsynced changes of names durable."""
         if steps:
             self._committed = max(self._committed, self._names.journal[steps - 1].at)
         self._names.sync(steps)
         self.collect_garbage()
 
     def _flush(self, inode: Inode) -> Node:
-        """Stores a file's changes. A new size or block is durable only through a commit of the journal."""
+        """Stores a file's changes, and commits the journal if they have changed the file's size or blocks."""
         node = self.node(inode)
         layout_changes = self._store(inode, node, node.changes)
         if layout_changes:
@@ -360,7 +362,8 @@ class Volume:
         for change in changes:
             if isinstance(change, Write):
                 end = change.end
-                size, changes_blocks = max(node.stored_size, end), node.stored.add(change.offset, end)
+                size = max(node.stored_size, end)
+                changes_blocks = node.stored.add(change.offset, end)
             elif isinstance(change, Hole):
                 size, changes_blocks = node.stored_size, True
                 node.stored.remove(change.offset, change.end)
@@ -390,7 +393,8 @@ class Volume:
             begin, end = min(piece.offset for piece in pieces), max(piece.end for piece in pieces)
             if data := self.read(inode, begin, end - begin):
                 node.cached_only[page] = Write(begin, data)
-        node.changes, node.index = [change for change in node.changes if not isinstance(change, Write)], None
+        node.changes = [change for change in node.changes if not isinstance(change, Write)]
+        node.index = None
         if size_after(node.stored_size, node.changes) != node.size:
             node.changes.append(Resize(node.size, self.touch(node)))
 
@@ -461,6 +465,7 @@ class Volume:
         return self._paths[inode]
 
     def _find_path(self, inode: Inode, parts: list[bytes]) -> str:
+        """Walks up to the root, appending each name to `parts`, which holds the path in reverse."""
         while inode != ROOT:
             if inode not in self._names.links:
                 return "(removed)"

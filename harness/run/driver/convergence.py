@@ -33,7 +33,7 @@ ROUND_TIMEOUT_S: Final = 30.0
 def convergent_mode(plan: Plan) -> str | None:
     """Returns the read mode of a run's final reads, or None if they are linearizable and need no repeating."""
     mode = "eventual" if plan.experiment.read_mode == "eventual" else default_read_mode(plan.system)
-    return None if mode == "lease" else mode
+    return None if mode == "lease" else mode  # the default is None for a system with linearizable reads
 
 
 class Convergence:
@@ -61,7 +61,9 @@ class Convergence:
         recorder.subscribe(self._observe)
 
     def reason_not_to_restart(self) -> str | None:
-        """Returns None if the final restart should follow: if all is well, or to show whether stalled work was lost."""
+        """Returns why the final restart must be skipped, or None if it should follow.
+
+        Stalled work does not prevent the restart, which shows whether that work was lost."""
         waiting = self._progress.backlog.waiting()
         read_keys = [key for key in self._responses if key not in waiting and self._results(key)]
         if not all(map(self._is_correct, read_keys)):
@@ -71,14 +73,14 @@ class Convergence:
         return None
 
     async def run(self, reads: Mapping[int, Sequence[Invocation]]) -> None:
-        """Repeats the reads until all keys have settled or the time is up. They are given by their workload's index."""
+        """Repeats the reads until all keys have settled or the time is up. `reads` is keyed by workload index."""
         began_ns = self._world.now()
         self._responses.clear()
         pending = self._unsettled(reads)
         while any(pending.values()):
             round_ns = self._world.now()
-            rounds = {number: gen.lift(self._through_every_node(own)) for number, own in pending.items()}
-            await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, rounds))
+            generators = {workload: gen.lift(self._through_every_node(pending[workload])) for workload in pending}
+            await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, generators))
             if self._is_time_up(began_ns, round_ns):
                 return
             pending = self._unsettled(pending)
@@ -94,15 +96,16 @@ class Convergence:
             return True
         backlog = self._progress.backlog
         pause = backlog.pause()
-        if pause is not None and pause.advanced.earliest > began_ns + self._progress.terms.limit_s * NS:
+        recovery_deadline_ns = began_ns + self._progress.terms.limit_s * NS
+        if pause is not None and pause.advanced.earliest > recovery_deadline_ns:
             return True
         unchanged_since_ns = backlog.advanced.latest if pause is None else pause.since_ns
         return round_ns >= max(began_ns, unchanged_since_ns) + self._timeout_ns
 
     def _unsettled(self, reads: Mapping[int, Sequence[Invocation]]) -> dict[int, list[Invocation]]:
         return {
-            number: [read for read in own if read.read is not None and not self._settled(read.key)]
-            for number, own in reads.items()
+            workload: [each for each in invocations if each.read is not None and not self._settled(each.key)]
+            for workload, invocations in reads.items()
         }
 
     def _through_every_node(self, reads: Sequence[Invocation]) -> list[Invocation]:
@@ -130,7 +133,8 @@ class Convergence:
 
     def _is_correct(self, key: Key) -> bool:
         results = self._results(key)
-        return len({*map(comparable, results)}) == 1 and _reflects(self._updates[key], results[0])
+        nodes_agree = len({*map(comparable, results)}) == 1
+        return nodes_agree and _reflects(self._updates[key], results[0])
 
 
 def _reflects(updates: Sequence[Event], result: Any) -> bool:

@@ -6,6 +6,8 @@
 Each step after the main phase is planned in `steps`, and then marked as done, or as skipped with a reason. The verdict
 reports every step that was not done. The caller starts and stops the nodes and stores the results: see
 harness/execution/ and harness/simulation/.
+
+A run is *steered* if a user can inject faults while it executes (`--interactive`).
 """
 
 from __future__ import annotations
@@ -252,7 +254,7 @@ class Coordinator:
             self._finish()
             return
         now = self._world.now()
-        begins, ends = self._main_ns or (now, now + 1)
+        begins, ends = self._main_ns or (now, now + 1)  # a stop before the main phase interrupts it after 0 s
         if now < ends and self.interrupted is None:
             self.interrupted = Interrupted(round((now - begins) / 1e9, 3), self._experiment.time_limit)
         self.interpreter.stop()
@@ -315,6 +317,7 @@ class Coordinator:
         return NOT_RECOVERED if self._is_stuck() else None
 
     def _is_stuck(self) -> bool:
+        """Returns True if a node, or the whole cluster, has served nothing for longer than the recovery limit."""
         return self._real is not None and bool(self._real.recovery.unrecovered)
 
     def _skip(self, reason: str, *names: str) -> None:
@@ -344,7 +347,8 @@ class Coordinator:
             else:
                 await self._read_real_nodes(self._real, seconds)
         self.steps[phase].done = True
-        diverged = self.states is not None and compare_states(self.states).anomalies  # a restart could hide this
+        # If the members differed before the final restart, keep those states, because the restart could hide that.
+        diverged = self.states is not None and compare_states(self.states).anomalies
         if isinstance(self._system, ReportsState) and not diverged:
             with self._phase(COMPARISON, CONVERGENCE_TIMEOUT_S):
                 replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
@@ -352,7 +356,7 @@ class Coordinator:
             self.steps[COMPARISON].done = True
 
     async def _read_real_nodes(self, real: _RealSteps, seconds: float) -> None:
-        if self.recovery_terms.assisted:  # the system was not expected to recover before it had that help
+        if self.recovery_terms.assisted:  # it need not recover before its hook or restart, so count from now
             real.recovery.silences.restart(self._world.now())
         await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
         await real.queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
@@ -417,7 +421,9 @@ class Coordinator:
                 self.steering.over()
 
     def _has_bursts(self) -> bool:
-        """A script's own changes of the load replace the bursts. One that was made from a history lists them."""
+        """Returns True if bursts of load must be generated.
+
+        A script that changes the load gets none. If it was made from a history, it already contains the bursts."""
         scripted = () if self._plan.script is None else self._plan.script.timed_commands
         return BURSTS in self._experiment.load_shape and not any(isinstance(each.command, Load) for each in scripted)
 
@@ -428,10 +434,10 @@ class Coordinator:
 
     async def _play_with_conditions(self) -> None:
         # A user who steers the run may inject faults of which the schedule knows nothing.
-        recovers = None if self._real is None or self._experiment.steered else self._real.between_faults
+        wait_for_recovery = None if self._real is None or self._experiment.steered else self._real.between_faults
         has_work = self.recovery_terms.work_limit_s is not None
         player = ConditionalSchedule(
-            self._world, self._monitor, self._put_scheduled, recovers, has_background_work=has_work
+            self._world, self._monitor, self._put_scheduled, wait_for_recovery, has_background_work=has_work
         )
         self._recorder.subscribe(player.observe)
         if self._plan.backend.simulated:  # a stored simulation must replay to the same end
@@ -468,10 +474,11 @@ class Coordinator:
             return self._plan.script.commands()
         commands = self._random_schedule(self._world.random("nemesis"))
         begins_s = self._world.now() / 1e9
+        # A fork reseeds a simulation at some time. The faults from then on come from the fork's random stream.
         for number, fork in enumerate(self._experiment.forks, start=1):
             if fork.at_s > begins_s and fork.touches("nemesis"):
-                others = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
-                commands = splice_schedules(commands, others, fork.at_s - begins_s, f"-{number}")
+                after_fork = self._random_schedule(fork.stream(self._experiment.seed or 0, "nemesis"))
+                commands = splice_schedules(commands, after_fork, fork.at_s - begins_s, f"-{number}")
         return commands
 
     def _random_schedule(self, rng: Random) -> list[ScheduledCommand]:
@@ -525,15 +532,19 @@ async def wait_leader(world: World, monitor: Monitor, seconds: float, since_ns: 
     while not monitor.is_ready():
         monitor.raise_error()
         if world.now() > deadline:
-            failing = any(status is not None and status.detail for status in monitor.view().values())
-            problem, group = "No leader was elected", None
-            if failing or not (monitor.has_one_leader or monitor.leadership.reports_roles):
-                problem = "The cluster did not become ready"
-            elif missing := [name for name, each in monitor.leadership.groups().items() if not each.leaders]:
-                group = missing[0]
-                problem = f"No leader was elected in group {group}"
-            raise StartFailed(f"{problem} within {seconds:g} s: {describe_nodes(monitor, group)}.", "ready")
+            raise StartFailed(_describe_not_ready(monitor, seconds), "ready")
         await world.sleep(POLL_INTERVAL_S)
+
+
+def _describe_not_ready(monitor: Monitor, seconds: float) -> str:
+    reports_error = any(status is not None and status.detail for status in monitor.view().values())
+    expects_leader = monitor.has_one_leader or monitor.leadership.reports_roles
+    if reports_error or not expects_leader:
+        return f"The cluster did not become ready within {seconds:g} s: {describe_nodes(monitor)}."
+    for name, group in monitor.leadership.groups().items():
+        if not group.leaders:
+            return f"No leader was elected in group {name} within {seconds:g} s: {describe_nodes(monitor, name)}."
+    return f"No leader was elected within {seconds:g} s: {describe_nodes(monitor)}."
 
 
 def describe_nodes(monitor: Monitor, group: str | None = None) -> str:

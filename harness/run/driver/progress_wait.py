@@ -29,12 +29,12 @@ from raftstorm.harness.world import World
 POLL_INTERVAL_S: Final = 0.1
 REREAD_AFTER_NS: Final = NS
 MAX_FRESH_REQUESTS: Final = 3
-"""A front end may refuse the first, on a connection that a fault has broken."""
+"""Several are tried, because a front end may refuse the first one on a connection that a fault has broken."""
 CATCH_UP_ROUNDS: Final = 5
 CATCH_UP_ROUND_S: Final = 2.0
 RESPONSE_TIMEOUT_S: Final = 5.0
 FIRST_FRESH_ELEMENT: Final = 1_000_001
-"""The workload numbers the elements of each set from 0."""
+"""Fresh requests add elements from this number on, far above those of the workload, which start at 0."""
 UNCONFIRMED_LIMITS: Final = 2
 """If reads or polls fail, no pause is ever confirmed. A wait then ends after this many times its limit."""
 
@@ -57,7 +57,7 @@ class ProgressWait:
         self.backlog = Backlog(min_pause_s=terms.work_limit_s or terms.limit_s)
         self.lag = ReplicaLag(terms.limit_s)
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
-        """The wait for the first work ends then, because a system may show none before its `before_final_reads`."""
+        """When to stop waiting for the first completed work. A system may show none before `before_final_reads`."""
         self._caught_up_after_ns: int | None = None
         """The end of the last fault after which `_catch_up` has waited."""
         self._probes = count()
@@ -76,7 +76,7 @@ class ProgressWait:
         return self.terms.work_limit_s is not None and self.backlog.has_stalled(self.terms.work_limit_s)
 
     async def watch(self) -> None:
-        """Follows the polls and reads the neglected keys, until it is cancelled."""
+        """Observes the status polls and rereads the keys that have waiting work, until it is cancelled."""
         while True:
             await self._world.sleep(POLL_INTERVAL_S)
             self._observe_polls()
@@ -118,6 +118,7 @@ class ProgressWait:
         last_advances = {node: pause.advanced for node, pause in self.lag.pauses().items()}
 
         def is_paused() -> bool:
+            """Returns True while a replica is still in the pause that it was in when the wait began."""
             if self.lag.stalls:
                 return False
             return any(last_advances.get(node) == pause.advanced for node, pause in self.lag.pauses().items())
@@ -139,7 +140,8 @@ class ProgressWait:
     @property
     def lacks_fresh_request(self) -> bool:
         """True if the run has background work, but no request was accepted since the last fault."""
-        return self._latest_key is not None and self.backlog.newest_accepted_ns < (self.backlog.quiet.since_ns or 0)
+        last_fault_end_ns = self.backlog.quiet.since_ns or 0  # None while a fault is active
+        return self._latest_key is not None and self.backlog.newest_accepted_ns < last_fault_end_ns
 
     async def send_fresh_request(self) -> None:
         """Adds one more element, to show whether work goes on. The fault may have lost all earlier requests."""
@@ -176,7 +178,8 @@ class ProgressWait:
         free = self._interpreter.free_processes(self._mix.threads_of(probe))
         if not free:
             return False
-        process = free[next(self._probes) % len(free)]  # they take turns, because a node may see only its own additions
+        # The processes take turns, because a node may show only the additions that were sent to it.
+        process = free[next(self._probes) % len(free)]
         self._interpreter.interject(msgspec.structs.replace(probe, process=process))
         return True
 

@@ -38,12 +38,12 @@ MARGIN_S: Final = 0.5
 def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
     """Returns how long a system may take to recover, and whether it needs help for that.
 
-    It may take as long as a start, because a supervisor such as Patroni restarts its server after a failover."""
+    Recovery may take as long as a start, because a supervisor such as Patroni restarts its server after a failover."""
     system, declared = plan.system, traits(plan.system)
     convergence_s = getattr(system, "convergence_timeout_s", 0)
     has_repair_hook = hasattr(getattr(system, "client", None), "before_final_reads")
     return RecoveryTerms(
-        max(min_limit_s, declared.startup_timeout_s or 0, convergence_s, plan.experiment.longest_recovery or 0),
+        limit_s=max(min_limit_s, declared.startup_timeout_s or 0, convergence_s, plan.experiment.longest_recovery or 0),
         assisted=has_repair_hook or bool(declared.expected_exit_codes),
         durable=declared.durable,
         work_limit_s=None if convergent_mode(plan) is None else declared.convergence_timeout_s,
@@ -84,9 +84,9 @@ class RecoveryWait:
 
     async def between_faults(self) -> bool:
         """Waits while the main phase goes on without a fault. Returns False if the limit has passed."""
-        if not self._terms.assisted:  # such a system gets its help only at the end
+        if not self._terms.assisted:  # an assisted system needs a hook or a restart, which come after the main phase
             self._observe_polls()
-            await self._wait(first_probe_ns=PROBE_INTERVAL_NS)  # the load usually settles it sooner
+            await self._wait(first_probe_ns=PROBE_INTERVAL_NS)  # the load usually shows a recovery before any probe
         return not self.unrecovered
 
     @property
@@ -139,14 +139,16 @@ class RecoveryWait:
             self._observe_polls()
 
     def _forget_unasked(self, silent: Mapping[str, Silence], began_ns: int) -> None:
-        """Stops waiting for the nodes on which no request has failed for long. No client is asking them."""
+        """Stops waiting for a node on which no request has failed for two timeouts, because no client is asking it."""
         timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
         for node, silence in silent.items():
             if self._world.now() > max(began_ns, silence.until_ns) + 2 * (timeout_s + 1) * NS:
                 self.silences.forget(node)
 
     def _silent_since(self, time_ns: int) -> dict[str, Silence]:
-        """Leaves out later silences, because nodes that take turns to time out could prolong the wait forever."""
+        """Returns the current silences that had begun by `time_ns`.
+
+        Later ones are left out, because nodes that take turns to time out could prolong the wait forever."""
         return {node: silence for node, silence in self.silences.current().items() if silence.since_ns <= time_ns}
 
     def _probe(self, silent: Collection[str]) -> None:
@@ -159,7 +161,8 @@ class RecoveryWait:
         threads = self._mix.threads_of(read)
         for position, node in enumerate(self._nodes):
             if node in silent or CLUSTER in silent:
-                # Use a process of this node, because a guarantee may hold only within one connection.
+                # Use a process of this node, because a guarantee may hold only within one connection. Processes are
+                # assigned to the nodes in turn.
                 free = self._interpreter.free_processes(threads)
                 process = next((each for each in free if each % len(self._nodes) == position), None)
                 if process is not None:
@@ -179,5 +182,5 @@ class RecoveryWait:
         invoke = self._invocations.pop(event.process, event)
         if event.type is EventType.OK and is_read_only(invoke.f, invoke.value, invoke.read) and invoke.f != "catch-up":
             for key in read_keys(invoke):
-                self._reads.pop(key, None)
+                self._reads.pop(key, None)  # so that the key moves to the end
                 self._reads[key] = invoke

@@ -29,7 +29,8 @@ def describe_event(event: Event) -> str:
 
 
 def _describe_failure(event: Event, value: Mapping[str, Any]) -> str:
-    name = " ".join(filter(None, [event.f, str(value.get("variant", "")).replace("exact", ""), nodes(value)]))
+    variant = str(value.get("variant", "")).replace("exact", "")  # "exact" only means that the targets were given
+    name = " ".join(filter(None, [event.f, variant, nodes(value)]))
     kind, _, why = (event.error or "").partition(": ")
     messages: Final = {
         "no-target": f"{name} has no target: {why}",
@@ -76,7 +77,8 @@ def _cut(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> st
     cut: Sequence[str] = value.get("cut", ())
     groups = [" ".join(group) for group in value.get("groups", ())]
     if len(groups) > 1 and not str(value.get("variant")).startswith("one-way"):
-        return f"{' and '.join(groups) if len(cut) == 2 else ' | '.join(groups)} partitioned"
+        separator = " and " if len(cut) == 2 else " | "  # two links are both directions between two nodes
+        return f"{separator.join(groups)} partitioned"
     return f"cut: {', '.join(cut)}" if cut else _other(kind, value, evidence)
 
 
@@ -87,21 +89,23 @@ def _clock(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> 
     if "step_s" in value:
         return f"{whose} {'runs fast' if value['step_s'] > 0 else 'runs slow'}"
     offset_s = value["offset_s"]
-    turned = f"{abs(offset_s):g} s {'ahead' if offset_s > 0 else 'behind'}"
-    return f"{whose}: {turned}" + (", strobing" if "period_s" in value else "")
+    offset = f"{abs(offset_s):g} s {'ahead' if offset_s > 0 else 'behind'}"
+    return f"{whose}: {offset}" + (", strobing" if "period_s" in value else "")
 
 
 def _packets(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
     if "links" not in value:
         return _other(kind, value, evidence)
-    how = ", ".join(
-        f"{name} {shape:g}" if isinstance(shape, int | float) and shape is not True else str(name)
-        for name, shape in value.items()
-        if name not in ("action", "kind", "variant", "targets", "links", "group") and shape
-    )
+    common_keys = ("action", "kind", "variant", "targets", "links", "group")
+    how = ", ".join(_impairment(name, amount) for name, amount in value.items() if amount and name not in common_keys)
     links = value["links"]
     where = ", ".join(links) if len(links) <= 4 else f"{len(links)} links of {nodes(value)}"
     return f"{where}: {how}"
+
+
+def _impairment(name: str, amount: object) -> str:
+    is_number = isinstance(amount, int | float) and not isinstance(amount, bool)
+    return f"{name} {amount:g}" if is_number else str(name)
 
 
 def _other(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:

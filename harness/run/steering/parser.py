@@ -32,6 +32,7 @@ MAX_DURATION_S: Final = 86_400.0
 _DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
 """Matches the words that are meant as durations."""
 _LEADER_ALIAS: Final = re.compile(r"(?<![^=,/>])(primary|master)(?![^,/>@])")
+"""Matches "primary" or "master" as a whole name: between separators, or at the start or end of a word."""
 
 
 class FaultRequest(NamedTuple):
@@ -61,6 +62,7 @@ def fault(
     *,
     several_leaders: bool = False,
 ) -> FaultRequest:
+    """Parses the words of a fault command. Raises BadInput."""
     view = ClusterView(tuple(nodes), topology=topology, several_leaders=several_leaders)
     rest, seconds = split_duration(words)
     name, details = rest[0], [with_leader_aliases(word, view) for word in rest[1:]]
@@ -242,14 +244,20 @@ def _delay(words: Sequence[str], view: ClusterView) -> tuple[str, dict[str, Any]
 
 def _all_links(node: str, view: ClusterView) -> list[list[str]]:
     """Returns all links to and from a node or role."""
-    everyone, positions = view.nodes, roles(view.replicas)
-    if node not in (*view.nodes, *view.tiers) and (view.several_leaders or node not in positions):
-        return [link for other in view.nodes for link in _both_ways("delay", [node, other])]
-    if node not in view.nodes and node in positions:
-        everyone = (*positions, *(name for name in view.nodes if name not in view.replicas))
-    own = (node,) if node in everyone else view.tiers[node]
-    others = [other for other in everyone if other not in own]
-    return [link for other in others for link in _both_ways("delay", [node, other])]
+    return [link for other in _peers(node, view) for link in _both_ways("delay", [node, other])]
+
+
+def _peers(node: str, view: ClusterView) -> Sequence[str]:
+    """Returns the other ends of the links of a node, of a tier, or of a position such as "leader" or "follower-1"."""
+    positions = roles(view.replicas)
+    if node in view.nodes:
+        return [other for other in view.nodes if other != node]
+    if node in positions and (node in view.tiers or not view.several_leaders):
+        supporting = [name for name in view.nodes if name not in view.replicas]
+        return [other for other in (*positions, *supporting) if other != node]
+    if node in view.tiers:
+        return [other for other in view.nodes if other not in view.tiers[node]]
+    return view.nodes  # only the run can tell which node is meant, such as the leader of a group
 
 
 def _both_ways(verb: str, pair: Sequence[str]) -> list[list[str]]:

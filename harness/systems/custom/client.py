@@ -79,6 +79,7 @@ class Client:
     _nodes: Mapping[str, Node] = {}
     _harness_loop: asyncio.AbstractEventLoop
     _resolved: frozenset[tuple[str, int]] = frozenset()
+    """The addresses that `resolve` has returned."""
 
     @cached_property  # unlike a property, it lets a subclass assign its own attribute of this name
     def nodes(self) -> Mapping[str, Node]:

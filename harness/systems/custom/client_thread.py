@@ -101,13 +101,14 @@ _OWN_PACKAGE: Final = __name__.partition(".")[0]
 
 
 def uses_native_code(client: object) -> bool:
-    """Looks at the third-party packages of what the client holds, and of the globals that its methods name.
+    """Returns True if the client refers to a third-party package that has an extension module.
 
-    The stack of its call would be more exact, but walking another thread's frames can crash Python 3.11."""
+    It looks at the objects that the client holds, and at the globals that its methods name. The stack of the stuck
+    call would be more exact, but walking another thread's frames can crash Python 3.11."""
     classes = [each for each in type(client).__mro__ if _package(each) != _OWN_PACKAGE]
     methods = [each for cls in classes for each in vars(cls).values() if isinstance(each, FunctionType)]
-    named = [method.__globals__.get(name) for method in methods for name in method.__code__.co_names]
-    packages = set(map(_package, _reachable([*vars(client).values(), *named])))
+    used_globals = [method.__globals__.get(name) for method in methods for name in method.__code__.co_names]
+    packages = set(map(_package, _reachable([*vars(client).values(), *used_globals])))
     return any(map(_has_extension, packages - sys.stdlib_module_names))
 
 
@@ -115,7 +116,8 @@ def _reachable(roots: Iterable[object]) -> Iterator[object]:
     """Yields the nearest objects first, and does not look inside code or the harness's own objects."""
     queue, seen = deque(roots), set[int]()
     while queue and len(seen) < MAX_OBJECTS:
-        if id(value := queue.popleft()) not in seen:
+        value = queue.popleft()
+        if id(value) not in seen:
             seen.add(id(value))
             yield value
             if not issubclass(type(value), _OPAQUE) and _package(value) != _OWN_PACKAGE:
@@ -130,7 +132,7 @@ def _package(value: object) -> str:
 
 @cache
 def _has_extension(package: str) -> bool:
-    """The extension may be in a companion package, such as psycopg_binary."""
+    """Returns True if a package, or a companion package such as psycopg_binary, has loaded an extension module."""
     return any(
         isinstance(getattr(module, "__loader__", None), ExtensionFileLoader)
         for name, module in sys.modules.copy().items()

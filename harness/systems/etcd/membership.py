@@ -147,9 +147,11 @@ class EtcdMembership:
                 return Evidence(effective=False, reason=f"the members are not yet {desired}: {last_error}")
             await self._world.sleep(POLL_INTERVAL_S)
 
-    def _is_late(self, since_ns: int) -> bool:
+    def _is_late(self, voters_since_ns: int) -> bool:
+        """Returns True if no step has succeeded for too long, or the voters have stayed the same for too long."""
         now_ns = self._world.now()
-        return now_ns - self._progress_ns >= PROGRESS_TIMEOUT_S * 1e9 or now_ns - since_ns >= MAX_RECONCILE_S * 1e9
+        has_no_progress = now_ns - self._progress_ns >= PROGRESS_TIMEOUT_S * 1e9
+        return has_no_progress or now_ns - voters_since_ns >= MAX_RECONCILE_S * 1e9
 
     async def _step(self) -> tuple[list[Member], bool, str]:
         """Attempts one change. Returns the members, whether a change was made, and any error."""
@@ -167,7 +169,7 @@ class EtcdMembership:
         The last voter is never removed, because etcd panics if it has only learners."""
         desired = self._desired_members()
         leaving = [member for member in members if member.node not in desired or member.id in self._must_remove]
-        if all(member.learner for member in members if member not in leaving):
+        if all(member.learner for member in members if member not in leaving):  # no voter would remain
             leaving = [member for member in leaving if member.learner]
         learners = [member for member in members if member.learner]
         missing = [name for name in desired if name not in {member.node for member in members}]
@@ -197,7 +199,9 @@ class EtcdMembership:
             raise
 
     async def _empty_and_add(self, leader: str, node: Node, members: Sequence[Member]) -> None:
-        """Deletes the data first. Once the learner exists, the end of another fault may start its server, which then
+        """Deletes a node's data, and then adds it as a learner.
+
+        The order matters. Once the learner exists, the end of another fault may start its server, which then
         acknowledges entries. etcd rightly panics if it loses those."""
         names = {node.name, *(member.node for member in members)}
         async with node.starting:  # a kill that ends now must not start the server on half-deleted data
@@ -291,14 +295,14 @@ class EtcdReplacements:
         killed = await self._processes.kill(names)
         if not killed.effective:
             return killed
-        after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}  # the nodes are unavailable from here on
+        timing = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}  # the nodes are unavailable from here on
         removed = await self._membership.remove(fault, names)
         if not removed.effective:
             return removed
         self._empty |= set(names)
         wiped = {name: await remove_data(self._nodes[name]) for name in names}
         left = [f"{name} still has {found['left']}" for name, found in wiped.items() if found["left"]]
-        details = {**after, "killed": killed.details, **removed.details, "wiped": wiped}
+        details = {**timing, "killed": killed.details, **removed.details, "wiped": wiped}
         return Evidence(effective=not left, details=details, reason="; ".join(left) or None)
 
     async def replace(self, fault: str, names: Collection[str]) -> Evidence:

@@ -44,7 +44,7 @@ class Requester:
         self._guard = RequestGuard(world, self.close, _reason)
 
     async def call(self, path: str, request: Mapping[str, Any] | None, *, timeout_s: float | None = None) -> Message:
-        """POSTs the request, or GET the path if it is None.
+        """POSTs the request, or GETs the path if it is None.
 
         Raises Definite (no effect) or Indefinite (unknown outcome)."""
         async with self._lock:

@@ -27,8 +27,8 @@ MAX_EVENTS: Final = 100
 """The approximate limit on events per response."""
 DELETED: Final = "DELETE"
 BOOKMARK: Final = "~bookmark"
-"""A catch-up writes this key under its prefix and watches until it arrives, since no request returns the revision of a
-trailing delete. Its events are not reported."""
+"""`watch_to_newest` writes this key under its prefix and watches until that write arrives. It could not otherwise know
+where to stop, because no request returns the revision of a final delete. Events of this key are not reported."""
 
 WatchEvent = tuple[int, str | None, Any]
 """The revision, key and value."""
@@ -58,7 +58,7 @@ class WatchStream:
             revision, key, _ = taken[-1]
             self.compacted = key is None
             self.last = revision - 1 if self.compacted else revision
-        return [event for event in taken if not (event[1] or "").endswith(BOOKMARK)]
+        return [(revision, key, value) for revision, key, value in taken if key is None or not key.endswith(BOOKMARK)]
 
     async def receive(self) -> int:
         """Waits for data and returns the number of buffered events. It is safe to cancel and call again."""
@@ -116,7 +116,9 @@ class Watches(SessionBase):
         return Response(value=[list(event) for event in events], log_index=newest)
 
     async def _follow(self, prefix: str, after: int, newest: int, events: list[WatchEvent]) -> int:
-        """Appends the events up to `newest` or a compaction, and returns the revision after which to continue."""
+        """Appends to `events` up to `newest` or a compaction, and returns the revision after which to continue.
+
+        The event of a compaction gets the state of the prefix at the oldest remaining revision as its value."""
         with closing(await self._open(prefix, after)) as stream:
             while stream.last < newest and not stream.compacted:
                 await stream.receive()
@@ -124,7 +126,7 @@ class Watches(SessionBase):
         if stream.compacted:
             revision = stream.last + 1
             events[-1] = revision, None, await self._state(prefix, revision)
-            if stream.last <= after:  # it would be refused again, so leave it to the checker
+            if stream.last <= after:  # a new watch would be cancelled in the same way, so let the checker decide
                 return newest
         return stream.last
 
