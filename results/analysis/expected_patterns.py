@@ -43,7 +43,7 @@ def matching_pattern(failure: Failure, message: str, patterns: Iterable[str], af
     for pattern in patterns:
         name, text = split_pattern(pattern)
         symptom, circumstance = split_name(name)
-        # The name of an invariant or of an anomaly may have the word "after" in it.
+        # The whole name is tried first, because that of an invariant or of an anomaly may contain the word "after".
         is_meant = is_named(failure, name) or (circumstance in after and is_named(failure, symptom))
         if is_meant and (text is None or _contains(f"{message} {failure.site}", text)):
             return pattern
@@ -74,9 +74,10 @@ def is_named(failure: Failure, name: str) -> bool:
     """Returns True if the signature contains all the words of `name`, in any order.
 
     An invariant may also be named by its whole title."""
-    rule = failure.rule or (CRASH if failure.kind == NODE_FAILED else "")  # as earlier releases named a log match
+    # Earlier releases reported a failure in a server's log under the crash invariant, and their patterns must match.
+    rule = failure.rule or (CRASH if failure.kind == NODE_FAILED else "")
     words, title = _words(name), _words(invariant_title(rule))
-    if name.strip() in INVARIANTS:  # same-state is not same-log-same-state
+    if name.strip() in INVARIANTS:  # an id must match exactly, or same-state would match same-log-same-state
         return name.strip() == rule
     signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, rule)))
     if title and title <= words:
@@ -102,7 +103,8 @@ def simulation_pattern_error(pattern: str, workloads: Collection[str]) -> str | 
         return f"{pattern!r} lacks the text after 'containing'."
     if rule == CRASH and text is None:
         return f"{pattern!r} would hide every crash: add 'containing' and a part of the message, such as FILE:LINE."
-    if rule is not None or any(_words(workload) < _words(name) for workload in workloads):
+    names_workload_and_more = any(_words(workload) < _words(name) for workload in workloads)
+    if rule is not None or names_workload_and_more:
         return None
     return misspelling(pattern) or (
         f"There is no invariant named {name!r}: `raftstorm docs invariants` lists them. Name any other anomaly with "

@@ -157,6 +157,7 @@ def severity(failure: Failure, circumstance: str = "", *, is_exotic: bool = Fals
 
 
 def _agree(one: str, other: str) -> bool:
+    """Returns True if two fields are equal, or if either is unknown."""
     return one == other or not one or not other
 
 
@@ -223,7 +224,9 @@ class FailureGroup:
         return self.primary.has_name_of(other.primary) or self.includes(other.primary) or other.includes(self.primary)
 
     def is_same(self, other: FailureGroup) -> bool:
-        """Like `matches`, for the runs of one night. A search has told its bugs apart, so their keys must be equal."""
+        """Like `matches`, but stricter, for the runs of one night.
+
+        A failure with a trigger comes from a search, which has already told its bugs apart. Its key must be equal."""
         if self.primary.trigger or other.primary.trigger:
             return self.primary.group_key == other.primary.group_key
         return self.primary.pattern == other.primary.pattern and self.matches(other)
@@ -238,7 +241,7 @@ def failure_title(signature: Failure) -> str:
     if signature.site:
         site = plain(signature.site, 400).removeprefix("was ")
         short = short_error(site, MAX_TITLE_CHARACTERS)
-        error = site if short == site else _TRAILING_VARIABLE.sub("", short)
+        error = site if short == site else _TRAILING_VARIABLE.sub("", short)  # do not end on a masked number
         return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
@@ -306,9 +309,9 @@ def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
     if not crashes and not stalls:
         return [*groups]
     root = crashes[0] if crashes else stalls[0]
-    late = [group for group in groups if group in stalls or group.primary.kind == "quiescence"]
-    others = [group for group in late if group is not root and group.primary.pattern == root.primary.pattern]
-    return [combine_groups([root, *others]) if group is root else group for group in groups if group not in others]
+    later = [group for group in groups if group in stalls or group.primary.kind == "quiescence"]  # a final check
+    folded = [group for group in later if group is not root and group.primary.pattern == root.primary.pattern]
+    return [combine_groups([root, *folded]) if group is root else group for group in groups if group not in folded]
 
 
 def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
@@ -331,7 +334,7 @@ def _connected(counterexamples: Sequence[Sequence[int]], circumstances: Sequence
     for index, operations in enumerate(counterexamples):
         linked = [ending_with[operation] for operation in operations if operation in ending_with]
         if circumstances[index]:
-            linked.append(circumstances.index(circumstances[index]))
+            linked.append(circumstances.index(circumstances[index]))  # the first with the same circumstance
         for other in linked:
             neighbours[index].add(other)
             neighbours[other].add(index)
@@ -340,7 +343,7 @@ def _connected(counterexamples: Sequence[Sequence[int]], circumstances: Sequence
         if start not in visited:
             visited.add(start)
             component = [start]
-            for index in component:
+            for index in component:  # a breadth-first search, in which the list grows
                 component.extend(neighbours[index] - visited)
                 visited |= neighbours[index]
             yield sorted(component)
@@ -378,8 +381,10 @@ def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...
 
 
 def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
-    """Undoes `flatten_groups`. Symptoms that were stored without a group number are grouped by signature, and
-    consequences that a release stored as failures of their own are folded."""
+    """Undoes `flatten_groups`.
+
+    Earlier releases stored no group numbers, so those symptoms are grouped by signature. They also stored consequences
+    as failures of their own, which are folded here."""
     groups: dict[object, list[ObservedFailure]] = {}
     for observed in symptoms:
         groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
@@ -453,7 +458,9 @@ def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | Non
 
 
 def _explanation(cause: Cause, position: int) -> str:
-    """An unknown cause describes only its clearest anomaly, and is worth repeating only with an account."""
+    """Returns the text of a cause for one of its anomalies.
+
+    An unknown cause has a text only for its clearest anomaly, and only if it lists events that led to that."""
     if not cause.is_known and not (cause.account and position == cause.anomalies[0]):
         return ""
     return plain(cause.text if cause.brief == cause.claims else "".join(claim.text for claim in cause.brief), 4000)

@@ -50,6 +50,7 @@ def _throughput(verdict: StoredVerdict) -> float | None:
 
 
 def _mean(weighted: list[tuple[float | None, int]]) -> float | None:
+    """Returns the mean of the known values, weighted by their counts."""
     known = [(value, count) for value, count in weighted if value is not None]
     total = sum(count for _, count in known)
     return sum(value * count for value, count in known) / total if total else None

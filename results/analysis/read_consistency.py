@@ -23,11 +23,15 @@ MARKS: Final = {"yes": "✓", "no": "✗", "unknown": "?"}
 
 @dataclass(frozen=True)
 class LevelRow:
+    """The result for one consistency level, such as monotonic reads."""
+
     name: str
     holds: str
+    """A key of MARKS."""
     promised: bool
     how: str
     why: str
+    """Why the level was not reached, or empty."""
     jump: str
     """The event indexes of the counterexample, for links to the timeline."""
 
@@ -63,11 +67,13 @@ class Mode:
     promised: Sequence[str]
     reached: Sequence[str]
     more: bool
+    """True if the reads were more consistent than is guaranteed."""
     levels: Sequence[LevelRow]
     reads: int | None
     stale: int | None
     milliseconds: Mapping[str, float]
     versions: Mapping[str, float]
+    """How stale the reads were, in time and in missed versions, by the name of the statistic."""
     bars: Sequence[Bar]
     worst: Sequence[Explanation]
 
@@ -196,8 +202,14 @@ def _mode(checker: str, row: _StoredMode) -> Mode:
 
 
 def _level(row: _StoredLevel, promised: Sequence[str]) -> LevelRow:
-    texts = plain(row.how, 400), plain(row.why, 2000)
-    return LevelRow(plain(row.level, 60), plain(row.holds, 20), row.level in promised, *texts, _jump(row.operations))
+    return LevelRow(
+        name=plain(row.level, 60),
+        holds=plain(row.holds, 20),
+        promised=row.level in promised,
+        how=plain(row.how, 400),
+        why=plain(row.why, 2000),
+        jump=_jump(row.operations),
+    )
 
 
 def _jump(operations: Sequence[int]) -> str:
@@ -217,6 +229,7 @@ def _violated_title(levels: Sequence[LevelRow]) -> str:
 
 
 def _bars(counts: Sequence[tuple[float | None, int]]) -> list[Bar]:
+    """Draws buckets, given by their upper bound and count, from the first that is not empty."""
     highest = max((count for _, count in counts), default=0)
     shown = dropwhile(lambda bucket: not bucket[1], counts)
     return [Bar(count / highest, "more" if end is None else _milliseconds(end), count) for end, count in shown]

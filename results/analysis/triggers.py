@@ -20,7 +20,7 @@ AFTER: Final = "after"
 SUSPECT: Final = "suspect"
 """An anomaly's details have its circumstances and the id of its likeliest fault under these keys."""
 MISSED_DELETE: Final = "missed_delete"
-"""They have this key if a read returned a value that had been deleted."""
+"""An anomaly's details have this key if a read returned a value that had been deleted."""
 
 NO_FAULT: Final = "no fault"
 FAULT: Final = "fault"
@@ -40,7 +40,7 @@ RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAUL
 
 
 def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:
-    """Returns nothing for an anomaly that an earlier release stored."""
+    """Returns what an anomaly came after. Earlier releases did not store that."""
     return tuple(plain(each, 60) for each in listing(anomaly.details.get(AFTER)))
 
 

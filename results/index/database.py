@@ -146,8 +146,9 @@ class Database:
         try:
             yield
         except sqlite3.Error as error:
-            damage = getattr(error, "sqlite_errorcode", 0) & 0xFF in _DAMAGE  # ignore the extended error code
-            if damage or "no such table" in str(error):  # another process is rebuilding it
+            primary_code = getattr(error, "sqlite_errorcode", 0) & 0xFF  # without the extended error code
+            is_being_rebuilt = "no such table" in str(error)
+            if primary_code in _DAMAGE or is_being_rebuilt:
                 raise Damaged from error
             raise StoreError(f"The index {self.path} cannot be used: {error}.") from error
 

@@ -133,6 +133,7 @@ def read_entry(folder: RunFolder) -> IndexedRun:
 
 
 def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str]]:
+    """Returns the `entry`, `anomaly_text` and `causes` of an `IndexedRun`."""
     created = f"{datetime.fromtimestamp(created_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
     try:
         run, verdict = folder.run(), folder.verdict()
@@ -175,7 +176,8 @@ def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGr
         for symptom in group.symptoms:
             numbers.setdefault(symptom, number)
     for symptom in texts:  # an unexplained symptom is merged into the bug that explains another like it
-        numbers.setdefault(symptom, 1 + next(i for i, group in enumerate(groups) if group.includes(symptom)))
+        including = (number for number, group in enumerate(groups, start=1) if group.includes(symptom))
+        numbers.setdefault(symptom, next(including))
     return tuple(ObservedFailure(symptom, texts[symptom][0], number) for symptom, number in numbers.items())
 
 

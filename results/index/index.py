@@ -85,7 +85,8 @@ class Index:
     def _query(self, query: Callable[[sqlite3.Connection], T]) -> T:
         with suppress(Damaged), self._database.reading() as connection:
             return query(connection)
-        with self._database.write_lock():  # another process may have been rebuilding it
+        # The index looks damaged. Another process may only have been rebuilding it, so try again under the lock.
+        with self._database.write_lock():
             with suppress(Damaged), self._database.reading() as connection:
                 return query(connection)
             return self._rebuild_and_query(query, _no_progress)

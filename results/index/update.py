@@ -30,6 +30,7 @@ Progress = Callable[[int, int], None]
 
 
 def update(connection: sqlite3.Connection, root: Path, progress: Progress, nightly: Path | None = None) -> None:
+    """Indexes the new and changed runs, and drops the removed ones. Only a nightly run has a "/" in its name."""
     indexed = dict(connection.execute("SELECT name, changed_ns FROM runs"))
     present = _folders(root) | (_nightly_folders(nightly) if nightly else {})
     stale = {
@@ -38,7 +39,9 @@ def update(connection: sqlite3.Connection, root: Path, progress: Progress, night
         if not changed_ns or indexed.get(name) != changed_ns
     }
     changed = [name for name, path in stale.items() if is_run(path)]
-    if removed := (indexed.keys() - present) | (stale.keys() & indexed).difference(changed):
+    deleted = indexed.keys() - present
+    no_longer_runs = (stale.keys() & indexed).difference(changed)
+    if removed := deleted | no_longer_runs:
         _save(connection, removed, ())
     for start in range(0, len(changed), BATCH):
         progress(start, len(changed))
@@ -75,7 +78,7 @@ def _folders(root: Path) -> dict[str, int]:
 
 
 def _save(connection: sqlite3.Connection, old: Iterable[str], new: Iterable[tuple[str, Path, int]]) -> None:
-    """Removes and adds runs in one transaction."""
+    """Removes and adds runs in one transaction. Each new run is given by its name, path and change time."""
     runs = [(name, changed_ns, read_entry(RunFolder(path))) for name, path, changed_ns in new]
     connection.execute("BEGIN IMMEDIATE")
     try:
@@ -94,9 +97,14 @@ def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Indexe
     """Inserts a run. An unreadable run is retried on every update, since its files may still be being copied."""
     entry = msgspec.structs.replace(run.entry, name=name)
     filterable = (
-        *(entry.created, entry.verdict, entry.system, to_json(entry.workloads).decode(), entry.place),
+        entry.created,
+        entry.verdict,
+        entry.system,
+        to_json(entry.workloads).decode(),
+        entry.place,
         None if entry.seed is None else str(entry.seed),  # sqlite3 cannot bind an integer beyond 64 bits
-        *(entry.commit, entry.cause and entry.cause.rule),
+        entry.commit,
+        None if entry.cause is None else entry.cause.rule,
     )
     run_id = connection.execute(
         "INSERT INTO runs VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",

@@ -99,5 +99,5 @@ def kind_colours(faults: Iterable[Fault]) -> dict[str, int]:
     for index, effect in enumerate(_COLOURED):
         if kind := next((kind for kind in effects if effects[kind] == {effect}), None):
             colours[kind] = index
-    others = [kind for kind in effects if kind not in colours]
+    others = [kind for kind in effects if kind not in colours]  # they take the remaining colours in turn
     return colours | dict(zip(others, cycle(range(len(_COLOURED), COLOURS)), strict=False))

@@ -46,15 +46,15 @@ def _isolation_from(nodes: Sequence[str], node: str, time: int, faults: Sequence
     partitions = [fault for fault in faults if Effect.CUTS_LINKS in fault.effects and fault.effective]
     if not _is_isolated(node, time, partitions, nodes):
         return None
-    begins = {fault.from_ns: fault for fault in partitions}
+    by_begin = {fault.from_ns: fault for fault in partitions}
     ends = {fault.end.time for fault in partitions if fault.end is not None}
     since = time
-    for change in sorted((moment for moment in {*begins, *ends} if moment <= time), reverse=True):
+    for change in sorted((moment for moment in {*by_begin, *ends} if moment <= time), reverse=True):
         if not _is_isolated(node, change, partitions, nodes):
             break
         since = change
-    last = begins.get(since)
-    return Isolation(last.id, last.onset()) if last else Isolation("", Moment(since, since))
+    partition = by_begin.get(since)
+    return Isolation(partition.id, partition.onset()) if partition else Isolation("", Moment(since, since))
 
 
 def in_force(fault: Fault, time: int) -> bool:

@@ -127,6 +127,7 @@ def _with_sorted_sets(model: RunModel) -> RunModel:
 
 
 def _or_note(load: Callable[[], T], default: T, missing: list[str]) -> T:
+    """Returns what `load` reads. If that fails, appends the reason to `missing` and returns the default."""
     try:
         return load()
     except StoreError as error:
@@ -137,9 +138,9 @@ def _or_note(load: Callable[[], T], default: T, missing: list[str]) -> T:
 
 
 def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
-    """Adds a note about missing traces or logs.
+    """Adds notes to `missing` about an error that ended the run, and about absent files.
 
-    Both are optional, so the note appears only if the run did not finish.
+    Traces and logs are optional, so their absence is noted only if the run did not finish.
     """
     if data.model.run.get("start_failure"):  # which explains everything else that is missing
         missing[:] = [f"The system did not start. {plain(data.model.run.get('trouble'), 1200)}"]
@@ -161,6 +162,7 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
 
 
 def _history(folder: RunFolder, missing: list[str]) -> History:
+    """Returns as much of the history as is readable, and appends to `missing` why the rest is not."""
     try:
         history = folder.history()
     except StoreError as error:
@@ -181,7 +183,7 @@ def _first_lines(folder: RunFolder, count: int) -> History:
 
 def _paired(history: History, missing: list[str]) -> History:
     try:
-        _ = history.operations
+        _ = history.operations  # pairs the events, and raises if one has no partner
     except HistoryError as error:
         missing.append(f"history.jsonl is shown up to an event that matches no operation: {error}.")
         return History(history.events[: error.line - 1])
@@ -193,5 +195,5 @@ def _logs(folder: RunFolder) -> Sequence[Log]:
         Log(name, file.parent.name, file, f"nodes/{file.parent.name}/{file.name}", file.stat().st_size)
         for name, file in log_files(folder.path).items()
     ]
-    own = (file for file in (folder.log_path, folder.path / "client.log") if file.is_file())
-    return [*logs, *(Log(file.stem, None, file, file.name, file.stat().st_size) for file in own)]
+    harness_logs = (file for file in (folder.log_path, folder.path / "client.log") if file.is_file())
+    return [*logs, *(Log(file.stem, None, file, file.name, file.stat().st_size) for file in harness_logs)]

@@ -50,7 +50,7 @@ class RunModel:
     group_name: str = ""
     """The replication group that `timelines` and `leaderships` describe. `about` selects it."""
     whole: RunModel | None = None
-    """The model of all groups, whose operations date the faults."""
+    """In the model of one group, the model of the whole run. The times of faults are derived from all operations."""
 
     @classmethod
     def of(
@@ -140,7 +140,7 @@ class RunModel:
         if self.group_name and len(self.timelines) > 2 and node in self.timelines:
             cut = find_isolation(node, time, self.faults, [*self.timelines])
             of_group = f"majority of {plain(self.group_name, 40)}"
-            return cut and cut._replace(majority=cut.majority.replace("majority", of_group))
+            return None if cut is None else cut._replace(majority=cut.majority.replace("majority", of_group))
         return find_isolation(node, time, self.faults, self.nodes, self.roles)
 
     @cached_property
@@ -154,6 +154,7 @@ class RunModel:
 
     @cached_property
     def groups(self) -> Mapping[str, ReplicationGroup]:
+        """The replication groups by name. A cluster that is a single group has it under the empty name."""
         return {"": ReplicationGroup(self._traced)} if self._traced else polled_groups(self.statuses, self.nemesis)
 
     @cached_property
@@ -189,10 +190,13 @@ class RunModel:
 
     @cached_property
     def _by_group(self) -> dict[str, Self]:
+        """The cache of `about`."""
         return {}
 
     def about(self, operations: Iterable[Operation]) -> Self:
-        """Returns the model of the one group that holds these operations, without the other groups' operations."""
+        """Returns the model of the one group that holds these operations, without the other groups' operations.
+
+        If there is no such group, it returns this model."""
         names = set() if "" in self.groups else self.groups_of(operations)
         if len(self.groups) == 1 and names - {*self.groups}:  # the only known group may hold none of the keys
             return self._by_group.setdefault(UNLOCATED, replace(self, group_name=UNLOCATED))
@@ -214,10 +218,11 @@ class RunModel:
 
     @cached_property
     def _placed_logs(self) -> dict[str, Sequence[Line]]:
+        """The cache of `log_lines`."""
         return {}
 
     def log_lines(self, log: str) -> Sequence[Line]:
-        """Returns the lines of a log on the run's clock. That of a simulated node adds nothing to its trace."""
+        """Returns the lines of a log on the run's clock. A simulated node's log is ignored: its trace says more."""
         if log not in self._placed_logs:
             clock = self.clock(log.partition("/")[0], log)
             text = "" if clock.simulated else self.logs.get(log, "")

@@ -47,7 +47,7 @@ def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure])
         shutil.rmtree(folder / FOLDER, ignore_errors=True)
         for run, files, extends_copy in _by_priority(result, failures):
             size = sum(file.stat().st_size for file in files)
-            applies = run in copies if extends_copy else run not in copies
+            applies = (run in copies) if extends_copy else (run not in copies)
             if not applies or not files or size > bytes_left:
                 continue
             bytes_left -= size
@@ -61,7 +61,7 @@ def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure])
 
 def main_file(folder: Path, run: str) -> str | None:
     """Returns a run's report, or the log that explains why it has none, relative to `folder`."""
-    logs = sorted((folder / run).glob("nodes/*/*.log"), key=lambda path: (not path.stat().st_size, path))
+    logs = sorted((folder / run).glob("nodes/*/*.log"), key=lambda path: (path.stat().st_size == 0, path))  # empty last
     candidates = logs if logs and not (folder / run / "verdict.json").exists() else [folder / run / REPORT]
     return next((path.relative_to(folder).as_posix() for path in candidates if path.is_file()), None)
 

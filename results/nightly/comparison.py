@@ -152,7 +152,8 @@ def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
 
 def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
     """Classifies the failures of `current`. The `earlier` results are in chronological order."""
-    now, past = current.conclusive, distinct_runs(run for result in earlier for run in result.conclusive)
+    now = current.conclusive
+    past = distinct_runs(run for result in earlier for run in result.conclusive)
     groups = groups_in(now)
     expected_by_cells = [group for run in now for group in restore_groups(run.expected) + restore_groups(run.tolerated)]
     expected_now = expected_groups(groups, expected)
@@ -277,7 +278,9 @@ def _with_search_results(
 
 
 def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tuple[JournalEntry, FailureGroup]]:
-    """Returns the runs in which this failure has the same name, the stored and shrunk ones first."""
+    """Returns the runs that show this failure under the same name, each with its own group for it.
+
+    Stored runs come first, and among those the shrunk ones."""
     key = group.primary.group_key
     runs = sorted(failing, key=lambda run: (run.run is None, run.shrunk_size is None))
     return [(run, own) for run in runs for own in run.groups if own.primary.group_key == key]
@@ -315,17 +318,19 @@ def _classify(
 def _classify_first_occurrence(
     failing: Sequence[JournalEntry], past: Sequence[JournalEntry]
 ) -> tuple[Status, JournalEntry]:
-    """A failure is new only if the version has changed. An unknown version, whose key is None, shows no change."""
+    """Classifies a failure that has not occurred before. It is NEW only if the version is known to have changed."""
     cells = {run.cell for run in failing}
     baseline = [run for run in past if run.cell in cells]
     if not baseline:
         return Status.FOUND, failing[0]
-    tested = version_keys(baseline) - {None}
-    changed = [run for run in failing if version_key(run.tested) not in tested | {None}]
-    return (Status.NEW, changed[0]) if changed and tested else (Status.RARE, failing[0])
+    old_versions = version_keys(baseline) - {None}  # None is the key of an unknown version
+    with_version = [run for run in failing if version_key(run.tested) is not None]
+    changed = [run for run in with_version if version_key(run.tested) not in old_versions]
+    return (Status.NEW, changed[0]) if changed and old_versions else (Status.RARE, failing[0])
 
 
 def _previous_revision(first: JournalEntry, past: Sequence[JournalEntry]) -> Revision | None:
+    """Returns the revision that the same cell tested before the run `first`, if it was a different one."""
     before = past[: past.index(first)] if first in past else past
     previous = next((run.tested for run in reversed(before) if run.cell == first.cell), None)
     return None if previous is None or version_key(previous) == version_key(first.tested) else previous
@@ -388,12 +393,15 @@ def merge_by_first_bad_commit(
     by_commit: dict[Hashable, list[FailureGroup]] = {}
     for group in groups:
         step, primary = latest_bisection(group, results), group.primary
+        # A failure without a first bad commit is its own key, and so stays alone.
         commit = step.bad if step is not None and step.is_finished and step.candidates else None
         key = group if commit is None else (commit, primary.system, primary.pattern, group in expected)
         by_commit.setdefault(key, []).append(group)
 
     def precedence(group: FailureGroup) -> tuple[bool, bool, int]:
-        """A cause names the merged failure rather than a symptom. The order of bisection keeps that name stable."""
+        """Orders the failures of one commit. The first gives its name to the merged failure.
+
+        A violated invariant is preferred, and a stall is avoided. The order of bisection keeps the name stable."""
         order = next(index for index, step in enumerate(bisected) if _is_about(step, group))
         return not group.primary.rule, is_stall(group.primary), order
 

@@ -1,9 +1,14 @@
-"""Decides whether a failure that no longer occurs has been fixed or is absent by chance."""
+"""Decides whether a failure that no longer occurs has been fixed or is absent by chance.
+
+A *clean* run tests a version that has not shown the failure, and does not show it either. The failure counts as fixed
+once there are more clean runs than its earlier rate could explain. Besides a cell's own runs, a night may replay the
+*short schedule* to which a failure on real nodes was reduced. Those replays fail more often, so they are counted apart.
+"""
 
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Collection, Hashable, Iterable, Sequence
 from dataclasses import dataclass, field
 from math import exp, lgamma
 from typing import Final, NamedTuple
@@ -17,7 +22,7 @@ RISK: Final = 0.05
 
 
 class Evidence(NamedTuple):
-    """A failure was seen in `seen` out `of` runs, and then in none of `clean` runs."""
+    """A failure occurred in `seen` runs out of a total `of`, and then in none of `clean` further runs."""
 
     seen: int
     of: int
@@ -44,26 +49,35 @@ class FailurePeriod:
 
     @property
     def schedule(self) -> ShortSchedule | None:
-        """The latest short schedule of the failure."""
+        """The failure's most recently replayed short schedule, if it has one."""
         return next((run.schedule for run in reversed(self.affected) if run.replays(self.group)), None)
 
     @property
     def evidence(self) -> Evidence:
-        """The evidence for a fix: from the cells' own runs, or from the replays of the short schedule if that is more.
-
-        A simulated seed counts once: replaying those that failed would otherwise raise the rate, and with it the
-        confidence in a fix."""
-        failed: dict[Hashable, bool] = {}
-        for index, run in enumerate(self.affected):
-            if not run.replays(self.group):
-                key = (run.cell, run.seed) if run.simulated else index
-                failed[key] = failed.get(key, False) or run.shows(self.group)
-        replays = sum(run.replays(self.group) for run in self.clean)
-        options = [Evidence(sum(failed.values()), len(failed), len(distinct_runs(self.clean)) - replays)]
+        """The evidence from the cells' own runs or from the short schedule, whichever is closer to proving a fix."""
+        clean_replays = sum(run.replays(self.group) for run in self.clean)
+        seen, total = self._count_own_runs()
+        sources = [Evidence(seen, total, clean=len(distinct_runs(self.clean)) - clean_replays)]
         if (schedule := self.schedule) is not None:
-            options.append(Evidence(schedule.failed, schedule.runs, replays))
-        with_failures = [each for each in options if each.seen]
-        return min(with_failures or options, key=lambda each: each.runs_missing)
+            sources.append(Evidence(schedule.failed, schedule.runs, clean=clean_replays))
+        with_failures = [source for source in sources if source.seen]  # only these have a rate to compare with
+        return min(with_failures or sources, key=lambda source: source.runs_missing)
+
+    def _count_own_runs(self) -> tuple[int, int]:
+        """Returns how many of the affected runs failed, and how many there are, without those of the short schedule.
+
+        A simulated seed counts once. Repeating the seeds that failed would otherwise raise the failure rate, and so
+        too few clean runs would seem to prove a fix."""
+        trials: set[Hashable] = set()
+        failed: set[Hashable] = set()
+        for index, run in enumerate(self.affected):
+            if run.replays(self.group):
+                continue
+            trial = (run.cell, run.seed) if run.simulated else index
+            trials.add(trial)
+            if run.shows(self.group):
+                failed.add(trial)
+        return len(failed), len(trials)
 
     @property
     def runs_missing(self) -> int:
@@ -74,19 +88,32 @@ class FailurePeriod:
 
     @property
     def fails_every_run(self) -> bool:
-        """A system that does not start fails whatever the seed, so a single run that starts proves the fix."""
+        """True if the system could not be built or started. No seed avoids that, so one clean run proves the fix."""
         return self.group.primary.checker == BUILD
 
     def returns_in(self, failing: Iterable[JournalEntry]) -> list[JournalEntry]:
-        """Returns the runs in which a fixed failure is back. In a version that counted as fixed, it was never gone."""
-        fixed = version_keys(self.clean) | {None}
-        return [] if self.runs_missing else [run for run in failing if version_key(run.tested) not in fixed]
+        """Returns those of the `failing` runs that show that the failure has come back after a fix.
+
+        Such a run must test a new version. If the failure occurs in a version whose clean runs seemed to prove the
+        fix, they passed by chance, and there was no fix. An unknown version may be one of those."""
+        if self.runs_missing:  # it has not counted as fixed
+            return []
+        clean_versions = _known_versions(self.clean)
+        with_version = [run for run in failing if version_key(run.tested) is not None]
+        return [run for run in with_version if version_key(run.tested) not in clean_versions]
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
-        """Adds runs without the failure. Those of a version that has shown it are no evidence of a fix."""
-        unfixed = set() if self.fails_every_run else version_keys(self.failing) - {None}
+        """Adds runs without the failure. A run of a version that has shown the failure is no evidence of a fix."""
+        failing_versions = _known_versions(self.failing)
         for run in runs:
-            (self.affected if version_key(run.tested) in unfixed else self.clean).append(run)
+            if version_key(run.tested) in failing_versions and not self.fails_every_run:
+                self.affected.append(run)
+            else:
+                self.clean.append(run)
+
+
+def _known_versions(runs: Sequence[JournalEntry]) -> Collection[Hashable]:
+    return version_keys(runs) - {None}  # None is the key of an unknown version
 
 
 def latest_period(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]]) -> FailurePeriod | None:
@@ -97,15 +124,16 @@ def latest_period(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]])
     for night in nights:
         runs = [run for run in night if run.cell in cells and run.could_show(group)]
         failing = [run for run in runs if run.shows(group)]
-        versions = version_keys(failing) - {None}
         if not failing:
             if period is not None:
                 period.add_clean_night(runs)
-        elif period is None:
-            period = FailurePeriod(group, [*(run for run in earlier if version_key(run.tested) in versions), *runs])
-        elif period.returns_in(failing):
+        elif period is None:  # the first occurrence, which earlier runs of the same versions missed by chance
+            versions = _known_versions(failing)
+            same_versions = [run for run in earlier if version_key(run.tested) in versions]
+            period = FailurePeriod(group, [*same_versions, *runs])
+        elif period.returns_in(failing):  # it is back after a fix
             period = FailurePeriod(group, runs)
-        else:
+        else:  # it was never fixed, so the clean runs were affected too
             period = FailurePeriod(group, [*period.affected, *period.clean, *runs])
         earlier += runs
     return period
@@ -117,7 +145,8 @@ def distinct_runs(runs: Iterable[JournalEntry]) -> list[JournalEntry]:
     for index, run in enumerate(runs):
         version = version_key(run.tested)
         deterministic = run.simulated and version is not None
-        distinct.setdefault((run.cell, run.seed, version, run.tested.raftstorm) if deterministic else index, run)
+        identity = (run.cell, run.seed, version, run.tested.raftstorm) if deterministic else index
+        distinct.setdefault(identity, run)
     return [*distinct.values()]
 
 
@@ -132,4 +161,4 @@ def clean_runs_needed(failing: int, total: int, risk: float = RISK) -> int:
         log_chance = lgamma(misses + clean) - lgamma(hits + misses + clean) + lgamma(hits + misses) - lgamma(misses)
         return exp(log_chance) < risk
 
-    return bisect_left(range(1 << 31), True, key=is_unlikely)
+    return bisect_left(range(1 << 31), True, key=is_unlikely)  # the smallest number that is unlikely

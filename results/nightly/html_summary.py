@@ -41,7 +41,6 @@ def render_html(
     """Renders the page. `copies` maps run directories to their copies under `failures/`."""
     environment = html_environment(Path(__file__).parent)
     recent = [*earlier, result][-RECENT_RESULTS:]
-    runs_by_cell = [each.by_cell() for each in recent]
     page = environment.get_template("page.html.j2").render(
         result=result,
         comparison=comparison,
@@ -50,29 +49,33 @@ def render_html(
         recent=recent,
         histories=dict(cell_histories(recent)),
         trend_titles=[title for title, _, _ in TRENDS],
-        trends={
-            cell: [
-                _trend(recent, [runs.get(cell, []) for runs in runs_by_cell], name, scale) for _, name, scale in TRENDS
-            ]
-            for cell in runs_by_cell[-1]
-        },
+        trends=_trends(recent),
         width=CHART_WIDTH,
         height=CHART_HEIGHT,
         inconclusive=[run for run in result.runs if not run.has_verdict],
         max_reasons=MAX_REASONS,
-        versions=sorted(
-            {
-                f"{run.tested.name or run.tested.system} {label}"
-                for run in result.runs
-                if (label := version_label(run.tested))
-            }
-        ),
+        versions=_tested_versions(result),
         text=text_summary,
         format_counts=format_counts,
         plural=plural,
         plain=plain,
     )
     return page.encode("utf-8", "backslashreplace")
+
+
+def _tested_versions(result: NightlyResult) -> list[str]:
+    labels = {(run.tested.name or run.tested.system, version_label(run.tested)) for run in result.runs}
+    return sorted({f"{system} {label}" for system, label in labels if label})
+
+
+def _trends(results: Sequence[NightlyResult]) -> dict[str, list[list[TrendPoint]]]:
+    """Returns each of `TRENDS` for each cell of the last result."""
+    nights = [result.by_cell() for result in results]
+    trends = {}
+    for cell in nights[-1]:
+        runs_per_night = [night.get(cell, []) for night in nights]
+        trends[cell] = [_trend(results, runs_per_night, metric, scale) for _, metric, scale in TRENDS]
+    return trends
 
 
 def _trend(
@@ -82,12 +85,12 @@ def _trend(
 
     The y axis starts at zero to avoid exaggerating noise.
     """
-    medians = {
-        index: scale * median(values)
-        for index, entries in enumerate(runs)
-        if (values := [run.figures[metric] for run in entries if run.has_verdict and metric in run.figures])
-    }
-    top, last = max(medians.values(), default=0) or 1, len(results) - 1
+    medians = {}
+    for index, entries in enumerate(runs):
+        if values := [run.figures[metric] for run in entries if run.has_verdict and metric in run.figures]:
+            medians[index] = scale * median(values)
+    top = max(medians.values(), default=0) or 1
+    last = len(results) - 1
     return [
         TrendPoint(
             round(CHART_WIDTH * (index / last if last else 1), 1),

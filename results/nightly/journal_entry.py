@@ -110,7 +110,7 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
 
     def of_system(self, system: str) -> ShortSchedule:
         """Returns a copy whose signatures name this system. A night needs the name, and a search leaves it empty."""
-        specific = self.specific and replace(self.specific, system=system)
+        specific = None if self.specific is None else replace(self.specific, system=system)
         return replace(self, failure=replace(self.failure, system=system), specific=specific)
 
     def share_of(self, failure: Failure) -> float:
@@ -195,7 +195,9 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
         return failed and all(observed.failure.pattern for observed in self.failures)
 
     def shows(self, group: FailureGroup) -> bool:
-        """Returns True if the run has this failure. One that had no pattern then may have been given one since."""
+        """Returns True if the run has this failure.
+
+        The run may have stored it without an `expected` pattern, because the user may have added that later."""
         patterns = ("", group.primary.pattern)
         return bool(self.failures) and any(own.primary.pattern in patterns for own in self.groups if group.matches(own))
 
@@ -206,10 +208,11 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     def could_show(self, group: FailureGroup) -> bool:
         """Returns True if this run could have revealed the given failure.
 
-        A run whose system did not start can reveal only that failure. One that set it aside as its cell's expected
-        failure is no evidence that it is gone.
+        A run whose system did not start can reveal only that failure. A run that recorded the failure as
+        expected or tolerated does not count either, because it would pass for evidence that the failure is gone.
         """
-        if any(group.matches(own) for each in (self.expected, self.tolerated) for own in restore_groups(each)):
+        set_aside = [*restore_groups(self.expected), *restore_groups(self.tolerated)]
+        if any(map(group.matches, set_aside)):
             return False
         return self.has_verdict and (not self.build_failed or self.shows(group))
 
@@ -252,7 +255,9 @@ def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5)
 
 
 def is_checked(runs: Iterable[JournalEntry]) -> bool:
-    """Returns True if enough of a cell's own runs tested it. A short schedule may no longer fit the cell."""
+    """Returns True if enough of a cell's runs were conclusive.
+
+    Replays of a short schedule are left out, because that schedule may no longer fit the cell."""
     own = [run for run in runs if run.schedule is None]
     return is_conclusive(sum(run.has_verdict and not run.build_failed for run in own), len(own))
 

@@ -92,13 +92,11 @@ def _annotate(
 ) -> CurrentFailure:
     """Adds the commit count to a failure, and points its replay command at the copy of the run that CI uploads."""
     artifact = next((copies[run] for run in failure.runs if run in copies), None)
-    is_replayable = artifact and failure.failure.checker != BUILD  # otherwise nothing was recorded
-    return msgspec.structs.replace(
-        failure,
-        commits=failure.before and commits_between(failure.before.commit, failure.since.commit, sources),
-        artifact=artifact,
-        command=repeat_command(portable_path(folder / artifact)) if artifact and is_replayable else failure.command,
-    )
+    command = failure.command
+    if artifact and failure.failure.checker != BUILD:  # a system that did not start has recorded nothing to replay
+        command = repeat_command(portable_path(folder / artifact))
+    commits = None if failure.before is None else commits_between(failure.before.commit, failure.since.commit, sources)
+    return msgspec.structs.replace(failure, commits=commits, artifact=artifact, command=command)
 
 
 def _json(result: NightlyResult, comparison: Comparison) -> dict[str, Any]:
@@ -165,7 +163,8 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
     files: dict[str, list[str]] = {}
 
     def add(state: str, group: FailureGroup, blocks: Iterable[str]) -> None:
-        first = next((each for each in past if each.is_same(group)), group)  # the clearest symptom may vary
+        # The name comes from the first occurrence, because the clearest symptom may vary from night to night.
+        first = next((each for each in past if each.is_same(group)), group)
         name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
         title = f"# {' '.join(text_summary.title(group.primary, comparison).split())} [{name}]"
         files.setdefault(f"{ISSUES}/{state}/{name}.md", [title]).extend(blocks)
@@ -178,7 +177,8 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
             heading, *details = _failure_blocks(result, comparison, failure)
             add("open", failure.group, [heading, _escape(where), *details])
     for absent, row in zip(comparison.absent, absent_rows, strict=True):
-        if not absent.more and not absent.expected:
+        is_fixed = absent.more == 0
+        if is_fixed and not absent.expected:
             add("gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."])
     return {path: _encode(blocks) for path, blocks in files.items()}
 

@@ -95,9 +95,9 @@ def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:
 
 
 def headline(result: NightlyResult, comparison: Comparison) -> str:
-    expected = sum(failure.expected for failure in comparison.failures)
-    unexpected = len(comparison.failures) - expected
-    expected += sum(each.failure is not None for each in result.reproductions())
+    unexpected = sum(not failure.expected for failure in comparison.failures)
+    reproduced = sum(each.failure is not None for each in result.reproductions())  # those that a cell must show
+    expected = len(comparison.failures) - unexpected + reproduced
     counts = {"unexpected failure": unexpected, "expected failure": expected, "regression": len(comparison.regressions)}
     parts = ["Inconclusive"] if not unexpected and result.coverage_gaps() else []
     text = ", ".join(parts + [plural(count, noun) for noun, count in counts.items() if count]) or "No failures"
@@ -208,8 +208,8 @@ def evidence(failure: CurrentFailure) -> str:
     """Lists the kinds of anomaly that belong to a failure, each with the checkers that reported it."""
     checkers: dict[str, set[str]] = {}
     for symptom in failure.group.symptoms:
-        is_folded = symptom.rule not in ("", failure.failure.rule)
-        name = failure_title(symptom) if is_folded else symptom.kind.replace("-", " ")
+        has_other_rule = symptom.rule not in ("", failure.failure.rule)  # a consequence of the failure
+        name = failure_title(symptom) if has_other_rule else symptom.kind.replace("-", " ")
         checkers.setdefault(name, set()).add(symptom.checker)
     return "; ".join(f"{kind} ({', '.join(sorted(names))})" for kind, names in checkers.items())
 
@@ -271,7 +271,8 @@ def changed_files(bisection: Bisection) -> str:
 
 def commit_links(failure: CurrentFailure) -> dict[str, tuple[str, str | None]]:
     """Returns the tested and the first bad commit by their labels, each with its page on the forge if that is known."""
-    bisection, commits = failure.bisection, {"Tested commit": failure.tested.commit}
+    commits = {"Tested commit": failure.tested.commit}
+    bisection = failure.bisection
     if bisection is not None and bisection.is_finished and bisection.candidates:
         commits["First bad commit"] = bisection.bad
     return {
@@ -297,13 +298,14 @@ def format_day(timestamp: str) -> str:
 
 def format_number(value: float) -> str:
     """Rounds to two significant digits, as in 0.38, 67 or 2,100."""
-    return f"{value:.2g}" if value < 99.5 else f"{float(f'{value:.2g}'):,.0f}"
+    rounded = f"{value:.2g}"
+    return rounded if value < 99.5 else f"{float(rounded):,.0f}"  # from 100 on, `rounded` has an exponent
 
 
 def _cells(cells: Sequence[str]) -> str:
     if len(cells) == 1:
         return plain(cells[0], MAX_WIDTH)
-    tables = {cell.partition("/")[0] for cell in cells}
+    tables = {cell.partition("/")[0] for cell in cells}  # the cells of one [[cell]] table share this prefix
     return f"{plain(min(tables), MAX_WIDTH)} ({len(cells)} cells)" if len(tables) == 1 else f"{len(cells)} cells"
 
 

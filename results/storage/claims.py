@@ -40,7 +40,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """Nanoseconds since the run began."""
     until: int | None = None
     by: int | None = None
-    """A fault took effect at some time from `time` to this."""
+    """For a fault, the latest time at which it may have taken effect. `time` is the earliest."""
     operation: int | None = None
     """The event index of its invocation."""
     key: str | None = None
@@ -62,7 +62,9 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def moment_ns(self) -> int:
         """By when the event had happened. For an operation, that is its response."""
         begin, end = self.span_ns
-        return self.by or (begin if self.operation is None else end)
+        if self.by:
+            return self.by
+        return begin if self.operation is None else end
 
     @property
     def moment(self) -> Moment:

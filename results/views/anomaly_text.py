@@ -38,8 +38,9 @@ def explain(verdict: Mapping[str, Any], history: History, *, width: int | None =
         _explain_one(number, anomaly, by_index, history, columns)
         for number, anomaly in enumerate(anomalies[:MAX_EXPLAINED], 1)
     ]
-    more = len(anomalies) - len(sections)
-    return "\n\n".join([*sections, *([f"and {plural(more, 'more anomaly')}"] if more > 0 else [])])
+    if more := len(anomalies) - len(sections):
+        sections.append(f"and {plural(more, 'more anomaly')}")
+    return "\n\n".join(sections)
 
 
 def _display_operations(history: History) -> Sequence[Operation]:
@@ -62,8 +63,9 @@ def _explain_one(
     versions = bool(anomaly.details.get("by_version"))
     shown = _table(operations[:MAX_OPERATIONS], history, versions)
     parts = [textwrap.fill(head, columns, subsequent_indent="   "), *shown]
-    left_out = len(operations) - MAX_OPERATIONS
-    return "\n\n".join([*parts, *([f"   and {plural(left_out, 'more operation')}"] if left_out > 0 else [])])
+    if len(operations) > MAX_OPERATIONS:
+        parts.append(f"   and {plural(len(operations) - MAX_OPERATIONS, 'more operation')}")
+    return "\n\n".join(parts)
 
 
 def _table(operations: Sequence[Operation], history: History, versions: bool) -> list[str]:
@@ -71,12 +73,12 @@ def _table(operations: Sequence[Operation], history: History, versions: bool) ->
         return []
     headers = ["line", "event", "process", "key", "operation", "invoked", "completed"]
     rows = [_row(operation, history, versions) for operation in operations]
-    kept = [position for position in range(len(headers)) if any(row[position] for row in rows)]
+    kept = [position for position in range(len(headers)) if any(row[position] for row in rows)]  # non-empty columns
     cells = [[row[position] for position in kept] for row in rows]
     table = tabulate(cells, headers=[headers[position] for position in kept], disable_numparse=True).split("\n")
     bars = ["order in time", "-" * max(map(len, timeline(operations))), *timeline(operations)]
-    wide = max(map(len, table))
-    lines = [f"{line:{wide}}  {bar}".rstrip() for line, bar in zip(table, bars, strict=True)]
+    width = max(map(len, table))
+    lines = [f"{line:{width}}  {bar}".rstrip() for line, bar in zip(table, bars, strict=True)]
     return [textwrap.indent("\n".join(lines), "   ")]
 
 

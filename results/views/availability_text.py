@@ -130,5 +130,6 @@ def spans(faults: Sequence[Fault], kinds: Sequence[str], end_ns: int, width_s: f
     for kind in kinds:
         own = [fault for fault in faults if fault.kind == kind and fault.in_force]
         bars = [(fault.from_ns / scale, (fault.to_ns(end_ns) - fault.from_ns) / scale, fault.name) for fault in own]
-        rows += [{"kind": kind, "bars": bars}] if bars else []
+        if bars:
+            rows.append({"kind": kind, "bars": bars})
     return rows

@@ -78,11 +78,13 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     if crash := _crash_headline(anomaly, cause):
         title, text = crash
     else:
-        title, text = _headline_title(anomaly), plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)
+        title = _headline_title(anomaly)
+        text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)  # only a history file has a source
     bare = Headline(title + key + expected, text, amount=amount_of(anomaly, verdict, cause))
     if cause is None or cause.text == anomaly.text:
         return replace(bare, events=cause.events if cause else ())
-    # The events of an unknown cause concern only its clearest anomaly.
+    # The events of an unknown cause concern only its clearest anomaly. The others get at most its first claim, if that
+    # holds for the whole run.
     if not cause.is_known and position != cause.anomalies[0]:
         is_shared = cause.is_missing or cause.claims[0].fact == REDUCED or not cause.account
         return replace(bare, cause=cause.claims[:1] if is_shared and not is_declared_failure(anomaly) else ())
@@ -102,7 +104,7 @@ def _notes(cause: Cause, fact: str) -> list[str]:
 
 
 def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, str] | None:
-    """Returns a title such as "n1 cannot restart" and the error, if the anomaly is a crash that was recorded so."""
+    """Returns a title such as "n1 cannot restart" and the error, if the anomaly has the details of a crash."""
     error, how = crash_error(anomaly, short_error), plain(anomaly.details.get("how") or "", 400)
     if "site" not in anomaly.details or not (error or how):
         return None
@@ -112,7 +114,8 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
         verb = "crashed" if how else "failed"
     title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('version_change', '')}".strip()
     lines = [line for line in map(str, listing(anomaly.details.get("log"))) if line]
-    gave_up = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128  # a signal is unrelated to the last line
+    # A code from 128 on means that a signal ended the process, which has nothing to do with its last log line.
+    gave_up = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128
     ending = f'it {how} after logging "{log_message(lines[-1])}"' if lines and gave_up else f"it {how}"
     return plain(title, 600), error or ending
 

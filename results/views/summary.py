@@ -6,6 +6,7 @@ import shutil
 import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from enum import IntEnum
 from math import ceil
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -43,11 +44,16 @@ _ROOT_REASONS: Final = ("run", "evidence")
 """These checkers report harness errors and missing files, which usually explain why others are inconclusive."""
 
 
+class _Omit(IntEnum):
+    """The order in which fields are omitted if the screen is full. The highest value goes first."""
+
+    NEVER, SIXTH, FIFTH, FOURTH, THIRD, SECOND, FIRST = range(7)
+
+
 class Field(NamedTuple):
     label: str
     text: str
-    optional: int = 0
-    """If the screen is full, fields are omitted from the highest number down. Those with 0 never are."""
+    optional: _Omit = _Omit.NEVER
 
 
 def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | None = None, verbose: bool = False) -> str:
@@ -58,11 +64,11 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     verdict = decode_verdict(checked)
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     status, footer = _status(verdict), _footer(verdict, report)
-    isolation = [Field("Isolation", line, 2) for line in isolation_lines(verdict)]
+    isolation = [Field("Isolation", line, _Omit.FIFTH) for line in isolation_lines(verdict)]
     if verdict.anomalies and not verbose:
         # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
         kept = [gap for gap in verdict.warnings if gap.kind in ("overload", "unrecovered-node")]
-        evidence = [Field("Warning", plain(gap.text, 2000), 5) for gap in kept]
+        evidence = [Field("Warning", plain(gap.text, 2000), _Omit.SECOND) for gap in kept]
     else:
         evidence = _evidence(verdict)
     remarks = [*isolation, *_notes(verdict), *evidence]
@@ -94,9 +100,9 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
     if not failures:
         yield from _checker_problems(verdict)
     for rank, failure in enumerate(failures[:MAX_FAILURES]):
-        yield Field("Anomaly", failure.sentence, 1 if rank else 0)
+        yield Field("Anomaly", failure.sentence, _Omit.SIXTH if rank else _Omit.NEVER)
         if failure.cause and not verdict.source:  # a history file alone never reveals a cause
-            yield Field("Cause", failure.cause_text, 4 if rank else 0)
+            yield Field("Cause", failure.cause_text, _Omit.THIRD if rank else _Omit.NEVER)
         if rank == 0 or verbose:
             yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
             yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
@@ -113,7 +119,7 @@ def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:
         results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
         for rank, result in enumerate(results[:MAX_FAILURES]):
             reason = plain(result.reason or result.algorithm or "no reason was given", 2000)
-            yield Field(label, f"{plain(result.checker, 60)}: {reason}", 2 if rank else 0)
+            yield Field(label, f"{plain(result.checker, 60)}: {reason}", _Omit.FIFTH if rank else _Omit.NEVER)
         if len(results) > MAX_FAILURES:
             yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
 
@@ -131,7 +137,7 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
     ]
     entries = [f"{meaning}={name}" for meaning, names in (verdict.map or {}).items() for name in names]
     fields = [Field("Read as", plain(", ".join(entries), 600))] if entries else []
-    return fields + [Field("Note", note, 1) for note in notes if note]
+    return fields + [Field("Note", note, _Omit.SIXTH) for note in notes if note]
 
 
 def _evidence(verdict: StoredVerdict) -> list[Field]:
@@ -139,35 +145,40 @@ def _evidence(verdict: StoredVerdict) -> list[Field]:
     if len(warnings) > MAX_WARNINGS + 1:
         more = Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
         warnings = [*warnings[:MAX_WARNINGS], more]
-    tested = [Field("Tested", plain(" ".join(verdict.tested), 2000), 3)] if verdict.tested else []
+    tested = [Field("Tested", plain(" ".join(verdict.tested), 2000), _Omit.FOURTH)] if verdict.tested else []
     return warnings + tested
 
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     details = verdict.availability
-    yield Field("Checkers", _checkers(verdict), 4)
-    yield Field("Operations", _operations(verdict.operations), 4)
-    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), 4)
-    yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), 5)
-    yield Field("Availability", _served(details.workloads, details.groups, verdict.phases), 5)
+    yield Field("Checkers", _checkers(verdict), _Omit.THIRD)
+    yield Field("Operations", _operations(verdict.operations), _Omit.THIRD)
+    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Omit.THIRD)
+    yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Omit.SECOND)
+    yield Field("Availability", _served(details.workloads, details.groups, verdict.phases), _Omit.SECOND)
     if failover := availability_text.failover_text(details):
-        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", 6)
+        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Omit.FIRST)
     if recovery := availability_text.recovery_text(details):
-        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", 6)
+        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", _Omit.FIRST)
 
 
 def _read_modes(verdict: StoredVerdict) -> Iterator[str]:
-    """Only some workloads grade their reads, so a good grade is omitted beside a wrong result in any workload."""
-    wrong = any(anomaly.operations for anomaly in verdict.anomalies)
+    """Describes the consistency of each read mode that was used.
+
+    Only some workloads measure it. If any workload saw a wrong result, it would mislead to say that linearizable reads
+    met their guarantee, so that statement is left out."""
+    has_wrong_result = any(anomaly.operations for anomaly in verdict.anomalies)
     for mode in modes(verdict):
-        if mode.reads != 0 and not (wrong and "linearizable" in mode.promised and mode.verdict == Verdict.VALID):
+        would_mislead = has_wrong_result and "linearizable" in mode.promised and mode.verdict == Verdict.VALID
+        if mode.reads != 0 and not would_mislead:
             yield _reads(mode)
 
 
 def _checkers(verdict: StoredVerdict) -> str:
     counts = Counter(result.outcome for result in verdict.checkers)
-    anomalies = sum(max(len(each.anomalies), sum(each.counts.values())) for each in verdict.checkers if each.anomalies)
-    anomalies = max(anomalies, len(verdict.anomalies))
+    # A checker may count more anomalies than it lists.
+    counted = sum(max(len(each.anomalies), sum(each.counts.values())) for each in verdict.checkers if each.anomalies)
+    anomalies = max(counted, len(verdict.anomalies))
     labels = {
         Verdict.INVALID.value: f"failed ({plural(anomalies, 'anomaly')})" if anomalies else "failed",
         Verdict.UNKNOWN.value: "inconclusive",
@@ -192,7 +203,8 @@ def _faults(rows: Sequence[FaultCounts]) -> str:
 
 def _reads(mode: Mode) -> str:
     """Returns the consistency level that a read mode reached, and how stale its reads were."""
-    name, level = mode.name.rpartition(": ")[2], mode.reached[0] if mode.reached else "no consistency level"
+    name = mode.name.rpartition(": ")[2]
+    level = mode.reached[0] if mode.reached else "no consistency level"
     if mode.verdict != Verdict.VALID and mode.promised:
         outcome = "missed" if mode.verdict == Verdict.INVALID else "may have missed"
         text = f"{name} reads {outcome} their guarantee ({mode.missed}), and reached {level}"
@@ -214,7 +226,8 @@ def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Seque
     gap = availability_text.time_text(1000 * (worst.longest_gap_s or 0))
     where = f" in group {plain(worst.name, 40)}" if worst in groups else ""
     main_end = next((phase.end for phase in phases if phase.name == "main"), None)
-    if main_end is not None and (worst.longest_gap_from_s or 0) + (worst.longest_gap_s or 0) > main_end / 1e9 + 1:
+    gap_end_s = (worst.longest_gap_from_s or 0) + (worst.longest_gap_s or 0)
+    if main_end is not None and gap_end_s > main_end / 1e9 + 1:
         where += ", which lasted beyond the main phase"
     return f"{share} of operations served, longest gap {gap}{where}"
 
@@ -251,11 +264,11 @@ def _fit(verdict: StoredVerdict, remarks: Sequence[Field], lines: int, columns: 
     statistics = [field for field in _statistics(verdict) if field.text]
     findings = [*_findings(verdict), *remarks]
     while height([*findings, *statistics]) > lines:
-        least = max(reversed([*findings, *statistics]), key=lambda field: field.optional)
-        if not least.optional:
+        omitted = max(reversed([*findings, *statistics]), key=lambda field: field.optional)  # among equals, the last
+        if omitted.optional == _Omit.NEVER:
             break
-        findings = [field for field in findings if field is not least]
-        statistics = [field for field in statistics if field is not least]
+        findings = [field for field in findings if field is not omitted]
+        statistics = [field for field in statistics if field is not omitted]
     return [_join(_wrap(findings, columns)), _join(_wrap(statistics, columns))]
 
 

@@ -124,7 +124,7 @@ def _trigger_event(fault: Fault, node: str, evidence: Evidence) -> str:
     report = fault.evidence_on(node)
     if TRIGGERED_BY in fault.details:
         for trigger in evidence.faults:
-            fired = mapping(trigger.begun and trigger.begun.evidence)
+            fired = mapping(trigger.begun.evidence if trigger.begun else None)
             if fired.get("fault") == fault.id and fired.get("node") == node:
                 report = {**fired, **report}
     if report.get("call"):

@@ -102,7 +102,7 @@ OUTAGE_CAUSES: Final = {NO_RECOVERY: outage_cause, STUCK_NODE: outage_cause, STA
 SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
 LISTED_LAST: Final = {TWO_LEADERS: 1, LAGGING_NODE: 2}
-"""These circumstances follow the others, which say more because they name a fault."""
+"""The sort order of circumstances that name no fault. All others have 0 and come first, because they say more."""
 
 Causes = dict[int, Cause]
 """The cause of each anomaly, by position."""
@@ -164,7 +164,9 @@ class _RuleSearch:
 def _attribute_to_violations(
     positions: list[int], anomalies: Sequence[StoredAnomaly], by_invariant: Mapping[str, Causes]
 ) -> list[int]:
-    """Adds anomalies to a violation that corrupts state, or that explains others of their kind. Returns the rest."""
+    """Adds unexplained anomalies to `by_invariant`, and returns the positions of those that remain.
+
+    An anomaly is attributed to a violation that corrupts state, or that explains another anomaly of its kind."""
     for rule in sorted(by_invariant, key=lambda rule: -len(by_invariant[rule])):
         explained = by_invariant[rule]
         first_cause = next(iter(explained.values()))
@@ -221,12 +223,13 @@ def _find_circumstances(
     """Returns the circumstances of the anomalies that have one. A hypothesis may take the place of a weak one."""
     explain = follow_request if is_application(evidence) else find_circumstance
     found: dict[int, Circumstance | None] = {}
-    doubtful = []
+    doubtful = []  # the positions for which hypotheses are tried
     for position in positions:
         kind, operations = anomalies[position].kind, evidence.operations_at(anomalies[position].operations)
         model = evidence.about(operations)
         found[position] = explain(kind, operations, model) if evidence.nodes else None
-        # Unless a read missed a write, a partition that merely coincides says less than a hypothesis does.
+        # Only a duplicate or a missed write ties a circumstance to its anomaly. Otherwise the circumstance, such as a
+        # partition, may merely coincide with it, and a hypothesis says more.
         if found[position] is None or (kind not in DUPLICATES and find_miss(kind, operations, model) is None):
             doubtful.append(position)
     hypotheses = explain_keys((anomalies[position] for position in doubtful), evidence)
@@ -259,7 +262,8 @@ def _suspects_of(anomaly: StoredAnomaly, evidence: Evidence) -> tuple[Suspects, 
         model = evidence.about(operations)
         return find_suspects(anomaly.kind, operations, model), model
     named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
-    if named not in evidence.nodes or anomaly.kind == "assertion-failed":  # it has no time, so any fault may be later
+    # A failed assertion has no time, so it is unknown which faults preceded it.
+    if named not in evidence.nodes or anomaly.kind == "assertion-failed":
         return Suspects({}), evidence
     return Suspects({str(named): (0, crash_time(anomaly, evidence) or evidence.end_ns)}), evidence
 
@@ -277,7 +281,8 @@ def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause
             damages += damage_of(fault, node)
     caveats = caveats_of(damages)
     key = suspects.events[-1].key if suspects.events else None
-    if key is not None and "" not in evidence.groups and not evidence.timelines:
+    is_sharded = "" not in evidence.groups  # a cluster that is a single group has it under the empty name
+    if key is not None and is_sharded and not evidence.timelines:
         text = f"The replication group of {plain(key, 200)} is unknown, and so is its leader"
         caveats.append(Claim(text=text, fact=CAVEAT))
     return with_account(replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
@@ -294,13 +299,14 @@ class _ExampleRank(NamedTuple):
 
     is_unexplained: bool
     missing_operations: int
-    """The number of operations that the cause mentions, and the anomaly lacks."""
+    """The number of operations that the cause mentions and the anomaly lacks, or 1 if the cause mentions none."""
     lacks_values: bool
     size: int
 
 
 def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRank:
-    cited = {claim.operation for claim in claims if claim.fact not in ("returned", "missed")} - {None}
+    main_claims = [claim for claim in claims if claim.fact not in ("returned", "missed")]  # see `disagreement`
+    cited = {claim.operation for claim in main_claims if claim.operation is not None}
     return _ExampleRank(
         is_unexplained=any(claim.fact == NOT_KNOWN for claim in claims),
         missing_operations=len(cited - {*anomaly.operations}) if cited else 1,
@@ -363,7 +369,8 @@ def _describe(
     model = evidence.about(operations)
     suspects = find_suspects(anomaly.kind, operations, model, write=None if example.f in OBSERVING else example)
     if name not in (APPLIED_TWICE, NEVER_APPLIED) or example.outcome is EventType.INFO:
-        # The operation went wrong while it was served. A server notices a fault, or its end, a little later.
+        # The operation went wrong while it was served, so the suspects' period is narrowed to it and the cited faults.
+        # The period gets a margin, because a server notices a fault, or its end, a little later.
         faults = cited_faults(found.claims, model)
         begin = min([example.invoke.time, *(fault.from_ns for fault in faults)]) - BEFORE_NS
         end = max([example.done_ns, *(fault.to_ns(model.end_ns) + NEAR_NS for fault in faults)])

@@ -135,7 +135,7 @@ def _rules_for(miss: Miss) -> Sequence[Callable[[Miss, Evidence], Circumstance |
 
 
 def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance | None:
-    """Two leaders at the time of the write count only if there were still two when it was last seen."""
+    """Detects two leaders during the read, or during the write if there were still two when it was last seen."""
     last_seen, _ = disappearance(miss, evidence)
     was_split = _during_two_leaders([last_seen], evidence)
     return _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
@@ -143,7 +143,8 @@ def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance |
 
 def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write under a leader that was cut off, paused or already replaced, which its successor never showed."""
-    write, (sent, written) = miss.write, miss.write.span_ns
+    write = miss.write
+    sent, written = write.span_ns
     old = serving_leader(write.node or "", sent, evidence)
     if old is None:
         return None
@@ -163,7 +164,7 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 
 def _outlasted_outage(state: Sequence[Claim], new: Leadership, miss: Miss, evidence: Evidence) -> bool:
-    """Returns True if the leader and its write both survived the fault in `state`, so a later one deposed it."""
+    """Returns True if the leader and its write both survived the fault in `state`, so a later fault is to blame."""
     outages = cited_faults(state, evidence)
     recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in outages), default=evidence.end_ns) + NEAR_NS
     return new.begin > recovered_ns and any(read.node != miss.write.node for read in miss.seen_after(recovered_ns))
@@ -195,10 +196,12 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 
 def _state_of_leader(old: Leadership, new: Leadership, miss: Miss, evidence: Evidence) -> list[Claim] | None:
-    """Says that a leader was cut off, paused or replaced when it took a write. It may be replaced just afterwards,
-    which needs no claim. Returns None if it crashed, or went on leading."""
+    """Returns the claims that the old leader was cut off, paused or already replaced when it took a write.
+
+    The list is empty if it was replaced just afterwards. Returns None if it crashed, or went on leading."""
     sent, written = miss.write.span_ns
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
+    # A fault counts until the successor leads, but not long after the write, and not after the read.
     soon = min(written + NEAR_NS, max(written, new.begin), miss.reader.done_ns)
     if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
         return [isolation_claim(old.node, cut, written), *replaced]
@@ -242,17 +245,20 @@ def _holders(miss: Miss, writer: str | None, gone_ns: int, evidence: Evidence) -
 
 def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write that vanished while the node that held it crashed, lost power or changed its version."""
-    write, (sent, written) = miss.write, miss.write.span_ns
+    write = miss.write
+    sent, written = write.span_ns
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
         return None
     leader = serving_leader(write.node or "", sent, evidence)
     last_seen, first_missed = disappearance(miss, evidence)
     begin, end = last_seen.invoke.time, first_missed.done_ns
     holders = _holders(miss, write.node if leader is None else leader.node, end, evidence)
-    later = [fault for fault in evidence.during(begin, end, crashes(evidence)) if fault.surely_ns(end)[0] >= sent]
-    crash = next((fault for fault in later if holders.intersection(fault.names("targets"))), None)
+    meanwhile = evidence.during(begin, end, crashes(evidence))
+    after_write = [fault for fault in meanwhile if fault.surely_ns(end)[0] >= sent]
+    crash = next((fault for fault in after_write if holders.intersection(fault.names("targets"))), None)
     if crash is None:
         return None
+    # Other faults count if they were active during the write, or while it vanished.
     others = [fault for fault in evidence.during(sent, end) if fault is not crash]
     others = [fault for fault in others if fault.to_ns(end) >= begin or fault.from_ns <= written]
     if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
@@ -270,7 +276,8 @@ def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evid
     """Returns True if the server of a read replaced its data apart from a crash, and never showed the write again.
 
     The crash may then be a coincidence, or only have made that server the leader."""
-    servers, recovered_ns = servers_of(read, evidence)[-1:], crash.to_ns(evidence.end_ns) + NEAR_NS
+    servers = servers_of(read, evidence)[-1:]  # only the leader, if the read may have been forwarded
+    recovered_ns = crash.to_ns(evidence.end_ns) + NEAR_NS
     replaced = last_line(servers, REPLACED_DATA, recovered_ns, read.done_ns, evidence)
     replaced = replaced or last_line(servers, REPLACED_DATA, miss.written, crash.from_ns, evidence)
     if replaced is None:
@@ -292,8 +299,8 @@ def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     cut = evidence.isolation_at(node, end)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
         return _stale_read(ISOLATED_NODE, isolation_claim(node, cut, end), miss)
-    cut = evidence.isolation_at(node, miss.written)
-    healed = [fault for fault in evidence.faults if cut is not None and fault.id == cut.fault]
+    earlier_cut = evidence.isolation_at(node, miss.written)
+    healed = [fault for fault in evidence.faults if earlier_cut is not None and fault.id == earlier_cut.fault]
     return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
 
 
@@ -333,11 +340,12 @@ def _stale_read(name: str, state: Claim, miss: Miss) -> Circumstance:
 
 def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a follower that soon showed the write, or that reported an older position in the same log."""
-    node, (begin, end) = miss.reader.node or "", miss.reader.span_ns
+    node = miss.reader.node or ""
+    begin, end = miss.reader.span_ns
     leader = serving_leader(node, begin, evidence)
     election = recent_election(end, evidence)
     if any(each is not None and each.node == node for each in (leader, election)):
-        return None
+        return None  # it was no follower
     if election and election.moment_ns > miss.write.invoke.time and miss.reader.invoke.read not in LOCAL_READS:
         return None  # the node may have forwarded the read to a new leader
     caught_up = [read for read in miss.seen_after(end) if read.node == node and read.invoke.time <= end + NEAR_NS]
@@ -393,8 +401,11 @@ def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Cir
 
 
 def _served_while_isolated(operation: Operation, until_ns: int, evidence: Evidence) -> Circumstance | None:
-    """If the node was the leader, and had a successor by `until_ns`, the circumstance is a deposed leader."""
-    node, (begin, end) = operation.node or "", operation.span_ns
+    """Detects an operation on a node that was cut off throughout.
+
+    If the node was the leader, and had a successor by `until_ns`, the circumstance is a deposed leader."""
+    node = operation.node or ""
+    begin, end = operation.span_ns
     cut = evidence.isolation_at(node, end)
     if cut is None or cut.onset.latest > begin:
         return None
@@ -407,12 +418,12 @@ def _served_while_isolated(operation: Operation, until_ns: int, evidence: Eviden
 
 
 def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
-    """Detects an operation that the older of two leaders may have served, because it did not go to the newer one."""
+    """Detects an operation that went to the older of two leaders, or to any node while two led in the same term."""
     for operation in operations:
         leaders = [*confirmed_leaders(operation.done_ns, evidence)]
         # Where terms exist, a deposed leader that has not yet noticed is normal unless it serves.
-        suspect = len(leaders) > 1 and (operation.node == leaders[0].node or leaders[0].term == leaders[1].term)
-        if suspect and operation.outcome is EventType.OK and operation.node:
+        is_suspect = len(leaders) > 1 and (operation.node == leaders[0].node or leaders[0].term == leaders[1].term)
+        if is_suspect and operation.outcome is EventType.OK and operation.node:
             nodes = [each.node for each in leaders]
             text = f"{describe_operation(operation)} was served through {operation.node}"
             claims = [

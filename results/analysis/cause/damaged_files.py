@@ -33,7 +33,7 @@ class Damage(NamedTuple):
     path: str
     text: str
     limitation: str = ""
-    """Says why a real disk might not have lost this."""
+    """Why a real disk might not have lost this, or empty."""
     undone: str = ""
     """CREATING, RENAMING or REMOVING if the fault undid such a change. It is empty if the content was damaged."""
     only_under_posix: bool = False
@@ -48,12 +48,12 @@ def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
         for file in mappings(report.get("files")):
             if file.get("lost_bytes"):
                 yield Damage(fault, display_path(file.get("path")), _describe_loss(file), limitation)
-        changes, strict = lost_names(report), lost_only_under_posix(report)
+        changes, posix_only = lost_names(report), lost_only_under_posix(report)
         for change in changes:
             is_temporary = {Unsynced(CREATING, change.path), Unsynced(REMOVING, change.path)} <= {*changes}
             if not is_temporary:
                 shown = Unsynced(change.kind, display_path(change.path), display_path(change.source))
-                yield Damage(fault, shown.path, f"{shown} was undone", limitation, change.kind, change in strict)
+                yield Damage(fault, shown.path, f"{shown} was undone", limitation, change.kind, change in posix_only)
         if "file" in report:
             path = display_path(report["file"])
             yield Damage(fault, path, f"{path} was damaged")
@@ -89,7 +89,7 @@ def display_path(path: Any) -> str:
 
 
 def names_file(error: str, path: str) -> bool:
-    """Returns True if an error has a file's name or directory. One common word, such as "log", is not enough."""
+    """Returns True if an error has a file's name or directory. A name of only letters, such as "log", is ignored."""
     text = _CAMEL_CASE.sub(" ", error).lower()
     names = (part for part in _distinctive_parts(path) if not part.isalpha())
     return any(re.search(rf"(?<![\w.-]){re.escape(name)}(?![\w-])", text) for name in names)

@@ -32,7 +32,7 @@ CRASH_VERBS: Final = {
     Effect.STOPS_PROCESS: "{was} stopped",
     Effect.RESTARTS_PROCESS: "{was} restarted",
 }
-"""The first effect that a fault has describes it."""
+"""How to word each kind of crash. A fault with several of these effects gets the first one's words."""
 OUTAGES: Final = frozenset({*CRASH_VERBS, Effect.PAUSES_PROCESS, Effect.CUTS_LINKS})
 
 
@@ -41,6 +41,7 @@ def crash_effect(fault: Fault) -> Effect | None:
 
 
 def ends_connections(fault: Fault) -> bool:
+    """Returns True for a fault that silently drops connections, or resets them at an interval (`every_s`)."""
     return not fault.details.keys().isdisjoint((SILENT, "every_s"))
 
 
@@ -66,13 +67,17 @@ def crash_verb(fault: Fault, nodes: Sequence[str]) -> str:
 
 def victims(fault: Fault) -> list[str]:
     """Returns the nodes that a fault hit. For a network fault, those are the ones with the most affected links."""
-    ends = Counter(node for link in links_of(fault) for node in link)
-    return [node for node in sorted(ends) if ends[node] == max(ends.values())] or fault.names("targets")
+    link_counts = Counter(node for link in links_of(fault) for node in link)
+    if not link_counts:
+        return fault.names("targets")
+    most = max(link_counts.values())
+    return [node for node in sorted(link_counts) if link_counts[node] == most]
 
 
 def links_of(fault: Fault) -> list[tuple[str, str]]:
     """Returns the sender and the receiver of each link that a fault hit."""
-    return [link.partition("->")[::2] for link in fault.names("cut") or fault.names("links")]
+    parts = [link.partition("->") for link in fault.names("cut") or fault.names("links")]
+    return [(sender, receiver) for sender, _, receiver in parts]
 
 
 def crashes(evidence: Evidence) -> list[Fault]:
@@ -99,14 +104,16 @@ def first_isolation(node: str, begin: int, end: int, evidence: Evidence) -> Isol
 
 
 def cited_faults(claims: Sequence[Claim], evidence: Evidence) -> list[Fault]:
+    # A claim about a fault that names none is about the final restart, whose id is empty.
     cited = {claim.fault or "" for claim in claims if claim.fault or claim.fact == "fault"}
-    return [fault for fault in evidence.disruptions if fault.id in cited]  # the final restart has an empty id
+    return [fault for fault in evidence.disruptions if fault.id in cited]
 
 
 def fault_claim(text: str, fault: Fault, evidence: Evidence, node: str | None = None) -> Claim:
     """Returns a claim about a fault on one node, or else on all its targets."""
     earliest, latest = fault.onset(node)
-    fact, until = "fault" if fault.effective else "unconfirmed-fault", fault.to_ns(evidence.end_ns)
+    fact = "fault" if fault.effective else "unconfirmed-fault"
+    until = fault.to_ns(evidence.end_ns)
     return Claim(text=text, fact=fact, time=earliest, by=latest, until=until, fault=fault.id or None, node=node)
 
 
@@ -163,6 +170,7 @@ def servers_of(operation: Operation, evidence: Evidence) -> list[str]:
 def serving_leader(node: str, time: int, evidence: Evidence) -> Leadership | None:
     """Returns the leadership under which a client of a node was served: its own, or else the only one."""
     leaders = last_leaders(time, evidence)
+    # The node may lead already, although only the next poll shows it.
     own = [each for each in leaders if each.node == node]
     own += [each for each in evidence.leaderships if each.node == node and time < each.begin <= time + POLL_NS]
     if own:
@@ -181,8 +189,9 @@ def successor(old: Leadership, begin: int, end: int, evidence: Evidence) -> Lead
 
 
 def may_be_lost_unseen(write: Operation, later: Operation, evidence: Evidence) -> bool:
-    """Returns True if an election or crash between two operations may have discarded the write, with no trace to
-    show it."""
+    """Returns True if an election or crash between two operations may have discarded the write unnoticed.
+
+    If the nodes wrote traces, those would show the loss."""
     begin, *_, end = sorted((*write.span_ns, *later.span_ns))
     elected = any(begin < each.begin <= end + POLL_NS for each in evidence.leaderships[1:])
     return not evidence.traces and (elected or bool(evidence.during(begin, end, crashes(evidence))))

@@ -112,10 +112,10 @@ def _may_have_voted(timeline: NodeTimeline, leadership: Leadership) -> bool:
 def _outdated_winner_cause(leadership: Leadership, candidate: NodeState, vote: NodeState) -> Cause:
     winner = leadership.node
     voted = f"{vote.node} voted for {winner} in term {leadership.term}"
-    own = f"{voted}, though its own log went up to entry {vote.last_index:,} of term {vote.last_term}"
-    its = f" and {winner}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
+    voter_log = f"{voted}, though its own log went up to entry {vote.last_index:,} of term {vote.last_term}"
+    winner_log = f" and {winner}'s only up to entry {candidate.last_index:,} of term {candidate.last_term}"
     elected = trace_claim(f", and {winner} was elected", leadership.elected)
-    return cause(COMPLETE, [trace_claim(own, vote), trace_claim(its, candidate), elected])
+    return cause(COMPLETE, [trace_claim(voter_log, vote), trace_claim(winner_log, candidate), elected])
 
 
 def _double_vote_cause(first: NodeState, second: NodeState) -> Cause:

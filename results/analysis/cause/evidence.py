@@ -46,7 +46,7 @@ class Evidence(RunModel):
         return newest[position - 1] if position else None
 
     def committed_by(self, time: int) -> NodeState | None:
-        """Returns the highest log index that any node knew to be committed by the given time, and that node."""
+        """Returns the state with the highest commit index that any node had by the given time."""
         known = (timeline.committed_by(time) for timeline in self.timelines.values())
         return max((state for state in known if state is not None), key=lambda state: state.commit, default=None)
 
@@ -66,8 +66,9 @@ class Evidence(RunModel):
     def agreed_on(self, index: int) -> bool:
         """Returns True if all nodes applied the same entries, including the entry at the given index."""
         hashes = {(state.applied, state.hash) for state in self.group.states if state.hash is not None}
-        one_log = bool(hashes) and len(hashes) == len(dict(hashes))
-        return one_log and all(timeline.applied >= index for timeline in self.timelines.values())
+        indexes = {applied for applied, _ in hashes}
+        has_one_hash_per_index = bool(hashes) and len(hashes) == len(indexes)
+        return has_one_hash_per_index and all(timeline.applied >= index for timeline in self.timelines.values())
 
     def serving_leadership(self, operation: Operation) -> Leadership | None:
         """Returns the period of leadership in which the operation was served, or None if that is ambiguous."""
@@ -76,10 +77,10 @@ class Evidence(RunModel):
             return None
         begin, end = operation.span_ns
         states = self.timelines[node].within(begin, end)
-        known = {(state.leader, state.term) for state in states if state.leader is not None}
-        if len(known) != 1:
+        known_leaders = {(state.leader, state.term) for state in states if state.leader is not None}
+        if len(known_leaders) != 1:
             return None
-        leader, term = known.pop()
+        leader, term = known_leaders.pop()
         led = (leadership for leadership in self.leaderships if (leadership.node, leadership.term) == (leader, term))
         return next((leadership for leadership in led if leadership.begin <= end and leadership.end >= begin), None)
 

@@ -117,9 +117,10 @@ def _possible_faults(
 
 
 def _without_background(faults: Sequence[Fault]) -> list[Fault]:
-    """Leaves out a first fault during which most others began, unless it is an outage, and triggers as such.
+    """Leaves out a background fault and the triggers.
 
-    A trigger has no effect of its own: the faults that it injects are listed separately."""
+    The first fault is background if it is no outage, and most of the others began while it was active. A trigger (a
+    fault with `steps`) has no effect of its own: the faults that it injects are listed separately."""
     first, *others = faults
     overlapped = [other for other in others if first.overlaps(other.from_ns, other.from_ns)]
     is_background = len(overlapped) > len(others) / 2 and not first.effects & OUTAGES
@@ -130,7 +131,9 @@ def _without_background(faults: Sequence[Fault]) -> list[Fault]:
 def _since_last_correct(
     anomaly: StoredAnomaly, circumstance: str, miss: Miss | None, faults: Sequence[Fault], evidence: Evidence
 ) -> list[Fault]:
-    """Returns the faults between the last sign that all was well and the anomaly, if there is such a sign."""
+    """Returns the faults between the last sign that all was well and the anomaly.
+
+    That sign is the missed write, the node's previous start, the moment before a crash, or a key's first use."""
     if miss is not None:
         _, first_missed = disappearance(miss, evidence)
         faults = evidence.during(miss.write.invoke.time, first_missed.done_ns, faults)
@@ -149,23 +152,26 @@ def _since_last_correct(
 
 def _has_election(faults: Sequence[Fault], lost: Operation | None, end_ns: int, evidence: Evidence) -> bool:
     """Returns True if a leader was elected since the first fault or, for a lost write, after a fault close to it."""
-    elections_ns = [each.begin for group in evidence.groups.values() for each in group.elections]
+    elections_ns = [election.begin for group in evidence.groups.values() for election in group.elections]
     if lost is None:
-        return any(faults[0].from_ns <= each <= end_ns + NEAR_NS for each in elections_ns)
+        return any(faults[0].from_ns <= time <= end_ns + NEAR_NS for time in elections_ns)
     near = evidence.during(lost.invoke.time - NEAR_NS, lost.done_ns + NEAR_NS)
-    return any(fault.overlaps(each - NEAR_NS, each) for fault in near for each in elections_ns)
+    return any(fault.overlaps(time - NEAR_NS, time) for fault in near for time in elections_ns)
 
 
 def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
     """Finds a read that returned a value after a delete.
 
-    The counterexample may have only other reads, and may end with one in which the value is gone again."""
+    It searches the key's history, because the counterexample may lack the delete. It takes the last read that returned
+    a value, because the value may be gone again in a later one."""
     if not (reads := [each for each in operations if each.f in READS and each.value is not None]):
         return None
     reader = reads[-1]
 
     def may_decide(update: Operation) -> bool:
-        """A write of another value says nothing about the read, unless it is known to have taken effect."""
+        """Returns True if an update may determine what the read should have returned.
+
+        A write of another value counts only if it is known to have taken effect."""
         if writes(update, reader.value):
             return update.invoked < reader.returned
         may_have_deleted = is_delete(update) and update.outcome is EventType.INFO
@@ -196,7 +202,10 @@ def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, ev
     ids = [fault.id for fault in with_effects if fault.id]
     absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
     cited = [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault] if cause else []
-    return next((each for each in (*reversed(absences), *cited) if each in ids), ids[-1] if ids else "")
+    for fault_id in (*reversed(absences), *cited):
+        if fault_id in ids:
+            return fault_id
+    return ids[-1] if ids else ""
 
 
 def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
@@ -227,7 +236,8 @@ def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str,
         for position, anomaly in enumerate(verdict["anomalies"])
     ]
     parts = [part for cause in stored.causes for part in _split(cause, covered.keys(), stored, evidence)]
-    causes = msgspec.to_builtins(sorted(parts, key=lambda cause: covered.keys() >= {*cause.anomalies}))
+    parts.sort(key=lambda cause: all(position in covered for position in cause.anomalies))  # the expected ones last
+    causes = msgspec.to_builtins(parts)
     return with_failures(
         verdict | {"anomalies": anomalies, "cause": causes[0] if causes else None, "other_causes": causes[1:]}
     )
@@ -243,8 +253,8 @@ def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Ev
     for part in (unexpected, expected):
         anomalies = [verdict.anomalies[position] for position in part]
         subset = StoredVerdict(verdict.verdict, anomalies=anomalies, checkers=verdict.checkers)
-        for own in find_causes(subset, evidence):
-            yield msgspec.structs.replace(own, anomalies=tuple(part[position] for position in own.anomalies))
+        for found in find_causes(subset, evidence):  # its positions refer to the subset
+            yield msgspec.structs.replace(found, anomalies=tuple(part[position] for position in found.anomalies))
 
 
 def _covered(
@@ -277,7 +287,9 @@ def _covered(
 
 
 def _message(anomaly: StoredAnomaly) -> str:
-    """Returns what `containing` searches. For an exit, that includes the last lines that earlier releases quoted."""
+    """Returns the text in which a pattern's `containing` searches.
+
+    For a server's exit, it adds the wording and the log lines of earlier releases, so that older patterns match."""
     stripped = (str(line).strip() for line in listing(anomaly.details.get("log")))
     lines = [line for line in stripped if line][-QUOTED_LINES:]
     if not lines:
@@ -289,7 +301,7 @@ def _message(anomaly: StoredAnomaly) -> str:
 
 def _follows(known: Failure, known_ns: int | None, other: Failure, other_ns: int | None) -> bool:
     """Returns True if the other failure may be a consequence of the known one. A time of None is unknown."""
-    if other.has_name_of(known):  # it would have matched, so a pattern's `containing` has set it apart
+    if other.has_name_of(known):  # the same pattern would match it too, unless `containing` excludes it on purpose
         return False
     if other_ns is None and (other.rule == CRASH or other.kind == NODE_FAILED):
         return False

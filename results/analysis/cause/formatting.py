@@ -42,7 +42,7 @@ def describe_operation(operation: Operation) -> str:
         what = "delete"
     else:
         what = plain(operation.f) + ("" if value is None else f" {show(value)}")
-    return f"{what}{'' if operation.key is None else f' of {plain(operation.key)}'}"
+    return what if operation.key is None else f"{what} of {plain(operation.key)}"
 
 
 def operation_claim(text: str, operation: Operation, fact: str = "operation") -> Claim:

@@ -1,4 +1,4 @@
-"""Tests whether one misreported write explains an anomaly: it was applied twice, although refused, or never.
+"""Tests whether one misreported write explains an anomaly: it was applied twice, applied though refused, or never.
 
 A hypothesis changes the history of one key, and counts only if the workload's own checkers then find that history
 valid. That shows that it is sufficient, not that it happened: adding 3 twice looks like losing a subtraction of 3. So
@@ -74,7 +74,7 @@ class Explanation(NamedTuple):
 
 
 def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict[str | None, Explanation]:
-    """Returns the best hypothesis for each key of the anomalies that one makes valid, unless a rival is as good.
+    """Returns, for the anomalies' keys, the best hypothesis that makes each key valid, unless a rival is as good.
 
     One bug tends to do the same to several keys, so a kind that fits more of them is preferred."""
     by_key: dict[str | None, StoredAnomaly] = {}
@@ -114,11 +114,12 @@ class _KeySearch:
 
     def fitting(self) -> list[Hypothesis]:
         """Returns the likeliest hypothesis of each kind that makes the key valid."""
-        recording = Recording(_history(self._operations, "", ()))
+        recording = Recording(_history(self._operations, kind="", writes=()))  # without any hypothesis
         verdicts = [(checker, _verdict(checker, recording, self._budget)) for checker in self._checkers]
         failing = [checker for checker, verdict in verdicts if verdict is Verdict.INVALID]
         if not failing:  # the anomaly needs other keys, or log indexes
             return []
+        # Hypotheses are tested with the checkers that reached a verdict, beginning with those likely to reject them.
         self._checkers = [*failing, *(checker for checker, verdict in verdicts if verdict is Verdict.VALID)]
         writes = sorted(filter(self._may_matter, self._operations), key=self._suspicion, reverse=True)
         refused = [op for op in writes if op.outcome is EventType.FAIL and not self._is_routine_refusal(op)]
@@ -146,6 +147,7 @@ class _KeySearch:
         return op.invoked in self._mentioned, _duration(op) > self._slow_ns, op.invoked
 
     def _first(self, kind: str, writes: Sequence[Operation]) -> Hypothesis | None:
+        """Returns the first hypothesis of this kind, about a single write, that makes the key valid."""
         named = [op for op in writes[MAX_CANDIDATES:] if op.invoked in self._mentioned]
         for write in (*writes[:MAX_CANDIDATES], *named):
             if self._is_valid(kind, [write]):
@@ -153,7 +155,7 @@ class _KeySearch:
         return None
 
     def _several_refused(self, refused: Sequence[Operation]) -> Hypothesis | None:
-        """A leader that steps down refuses all its pending writes at once. Finds a minimal set that was applied."""
+        """Finds a minimal set of refused writes that were applied. A leader that steps down refuses many at once."""
         needed = [*refused[:MAX_CANDIDATES]]
         if not any(op.invoked in self._mentioned for op in needed) or not self._is_valid(REFUSED_BUT_APPLIED, needed):
             return None
@@ -174,8 +176,9 @@ class _KeySearch:
     def _minimal(self, kind: str, assumption: str, needed: list[Operation]) -> Hypothesis | None:
         """Returns a hypothesis of this `kind`, with only those writes for which the key needs the `assumption`."""
         began_s = time.process_time()
-        self._is_valid(assumption, needed)
-        # An invalid history takes far longer, because the checker then looks for its smallest counterexample.
+        self._is_valid(assumption, needed)  # only to measure how long a valid history takes
+        # An invalid history takes far longer, because the checker then looks for its smallest counterexample. So each
+        # further check gets a time limit.
         limit_s = MIN_RECHECK_S + SLOW_FACTOR * (time.process_time() - began_s)
         for position in reversed(range(len(needed))):
             fewer = needed[:position] + needed[position + 1 :]
@@ -200,16 +203,17 @@ def _verdict(checker: Checker, recording: Recording, budget: Budget) -> Verdict:
 
 def _history(operations: Sequence[Operation], kind: str, writes: Sequence[Operation]) -> History:
     """Returns the history that a hypothesis assumes. It has no log indexes, since a second application has none."""
+    # Each listed write gets a copy with the assumed outcome, on a new process. A repeated write keeps its original too.
     changed = Counter(write.invoked for write in writes)
     spare_process = max(op.process for op in operations)
     events: list[Event] = []
     for op in operations:
-        own = [op.invoke] if op.completion is None else [op.invoke, op.completion]
+        recorded = [op.invoke] if op.completion is None else [op.invoke, op.completion]
         if op.invoked not in changed:
-            events += own
+            events += recorded
             continue
         if kind in (APPLIED_TWICE, _MAYBE_REPEATED):
-            events += own
+            events += recorded
         outcome = {APPLIED_TWICE: op.outcome, NEVER_APPLIED: EventType.FAIL}.get(kind, EventType.INFO)
         for _ in range(changed[op.invoked]):
             spare_process += 1
@@ -226,7 +230,7 @@ def _duration(op: Operation) -> int:
 
 
 def _error(op: Operation) -> str:
-    return (op.completion and op.completion.error) or ""
+    return "" if op.completion is None else op.completion.error or ""
 
 
 def hypothesis_claims(explanation: Explanation) -> Iterator[Claim]:

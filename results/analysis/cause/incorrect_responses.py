@@ -30,8 +30,10 @@ def acknowledged_before_commit(operation: Operation, evidence: Evidence) -> Caus
         return None
     leadership = evidence.serving_leadership(operation)
     _, end = operation.span_ns
-    later = None if leadership is None else evidence.timelines[leadership.node].after(end)
-    if leadership is None or later is None or later.line is None or later.commit >= index:
+    if leadership is None:
+        return None
+    later = evidence.timelines[leadership.node].after(end)
+    if later is None or later.line is None or later.commit >= index:  # only a trace record has a line
         return None
     applied = later.applied >= index
     verb = "applied and acknowledged" if applied else "acknowledged"
@@ -65,6 +67,7 @@ def read_index_ahead_of_state(operation: Operation, evidence: Evidence) -> Cause
         return None
     if may_be_lost_unseen(last, operation, evidence):
         return None
+    # The write was not lost if the same node showed it later.
     later = (other for other in on_key if other.invoked > operation.returned and other.node == node)
     if not any(_is_after(other, last, on_key) for other in later):
         return None

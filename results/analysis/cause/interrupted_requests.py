@@ -52,13 +52,14 @@ def is_application(evidence: Evidence) -> bool:
 def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
     """Describes the updates of an anomaly and the faults meanwhile. Returns None if nothing disturbed them."""
     miss = find_miss(kind, operations, evidence)
-    if not operations or (miss is not None and miss.sightings):  # any later fault may undo what was completed
+    # A write that a read has shown was processed completely, so no fault during its request explains the miss.
+    if not operations or (miss is not None and miss.sightings):
         return None
     if kind in DUPLICATES:
         return _follow(repeated_requests(operations, evidence), ", and it took effect more than once", evidence)
     if miss is not None and miss.is_lost:
         found = _follow(_attempts(miss.write, evidence), ", but no read ever showed it", evidence)
-        return found and found._replace(subject=miss.write, is_loss=True)
+        return None if found is None else found._replace(subject=miss.write, is_loss=True)
     return _follow([op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)], "", evidence)
 
 
@@ -103,7 +104,9 @@ def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
 
 
 def _processed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
-    """Returns when these updates had been processed: when a read showed a later addition, or showed them twice."""
+    """Returns the time by which these updates had been processed.
+
+    For additions, that is when a read showed the element twice, or showed an element that was sent later."""
     done_ns = max(op.done_ns for op in updates)
     if updates[0].f not in ADDITIONS:
         return done_ns + NEAR_NS
@@ -112,9 +115,9 @@ def _processed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
         if op.f in ADDITIONS:
             first_sent_ns.setdefault((op.key, canonical(op.invoke.value)), op.invoke.time)
         elif op.f in READS and op.outcome is EventType.OK and op.done_ns > done_ns and isinstance(op.value, list):
-            sent_ns = (first_sent_ns.get((op.key, canonical(element)), 0) for element in op.value)
             if op.key == updates[0].key and op.value.count(updates[0].invoke.value) > 1:
                 return op.done_ns
+            sent_ns = (first_sent_ns.get((op.key, canonical(element)), 0) for element in op.value)
             if max(sent_ns, default=0) > done_ns:
                 return op.done_ns + REPLICATION_NS
     return evidence.end_ns

@@ -74,6 +74,7 @@ class LogLine(NamedTuple):
 
 
 def mention_of(name: str) -> re.Pattern[str]:
+    """Returns a pattern for a name with no letter or digit next to it."""
     return re.compile(rf"(?<![^\W_]){re.escape(name)}(?![^\W_])")
 
 
@@ -110,12 +111,13 @@ def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim 
     def template(line: LogLine) -> str:
         return _VARIABLE.sub("", log_message(line.text))
 
-    errors = [line for log in evidence.logs for line in lines_between(log, _ERROR, -end, end, evidence)]
+    earliest = -end  # lines from the servers' start-up have negative times
+    errors = [line for log in evidence.logs for line in lines_between(log, _ERROR, earliest, end, evidence)]
     own = [line for line in errors if line.log == node and line.time >= begin]
     familiar = {template(line) for line in errors if line.log != node or line.time < begin}
     repeats = Counter(map(template, own))
-    late = (line for line in reversed(own) if line.time >= (begin + end) // 2)
-    for line in late:
+    in_second_half = (line for line in reversed(own) if line.time >= (begin + end) // 2)
+    for line in in_second_half:
         if template(line) not in familiar and repeats[template(line)] >= MIN_REPEATS:
             return line.claim()
     return None
@@ -159,7 +161,7 @@ def election_of(leadership: Leadership, evidence: Evidence) -> Claim:
 
 def _logged_election(node: str, begin: int, end: int, evidence: Evidence) -> Claim | None:
     line = last_line([node], _ELECTED, begin, end, evidence)
-    return line and msgspec.structs.replace(line, text="became leader", fact="leader")
+    return None if line is None else msgspec.structs.replace(line, text="became leader", fact="leader")
 
 
 def recent_election(time: int, evidence: Evidence) -> Claim | None:
@@ -200,8 +202,8 @@ def _structured_message(line: str) -> str:
         record = msgspec.json.decode(line, type=dict[str, object])
     except (msgspec.MsgspecError, UnicodeError, RecursionError):
         return ""
-    own = {name: each for name, each in record.items() if not _JSON_METADATA.fullmatch(name)}
-    fields = mapping(record.get("attr")) or own
-    names = sorted(fields, key=lambda name: name != "error")
+    top_level = {name: value for name, value in record.items() if not _JSON_METADATA.fullmatch(name)}
+    fields = mapping(record.get("attr")) or top_level
+    names = sorted(fields, key=lambda name: name != "error")  # the error comes first
     attributes = [f"{name}={fields[name]}" for name in names if isinstance(fields[name], str | int)]
     return " ".join([str(record["msg"]), *attributes]) if "msg" in record else ""

@@ -60,8 +60,8 @@ class Losses:
         if operation.outcome is not EventType.OK or operation.f in OBSERVING or index is None:
             return False
         leadership = self._evidence.serving_leadership(operation)
-        own = leadership is not None and leadership.node == loss.last.node and operation.done_ns <= loss.back.time
-        return own and loss.back.last_index < index <= loss.kept
+        was_leader = leadership is not None and leadership.node == loss.last.node
+        return was_leader and operation.done_ns <= loss.back.time and loss.back.last_index < index <= loss.kept
 
     def _operation_cause(self, loss: Loss, operation: Operation) -> Cause:
         action = f"{loss.last.node} acknowledged {describe_operation(operation)} at index {operation.log_index:,}"
@@ -86,6 +86,6 @@ def _losses_of(timeline: NodeTimeline, faults: Sequence[Fault]) -> Iterator[Loss
     for last, back in pairwise(timeline.states):
         loss = Loss(last, back)
         if last.pid != back.pid and back.event == "start" and back.last_index < loss.kept:
-            touched = (fault for fault in faults if fault.effects & _ON_PURPOSE and fault.from_ns <= back.time)
-            if not any(timeline.node in fault.names("targets") for fault in touched):
+            deliberate = (fault for fault in faults if fault.effects & _ON_PURPOSE and fault.from_ns <= back.time)
+            if not any(timeline.node in fault.names("targets") for fault in deliberate):
                 yield loss

@@ -93,7 +93,7 @@ def aborted_but_applied(kind: str, operations: Sequence[Operation]) -> Cause | N
     """Detects a transaction whose writes were seen although the state machine had rejected one of its steps."""
     if kind in ("G1a", "dirty-update"):
         for operation in operations:
-            error = (operation.completion and operation.completion.error) or ""
+            error = "" if operation.completion is None else operation.completion.error or ""
             if operation.outcome is EventType.FAIL and error.startswith("condition-failed"):
                 text = f"a transaction of process {operation.process} failed a condition, but kept its earlier writes"
                 return cause(ATOMIC, [operation_claim(text, operation), Claim(text=f": {INVARIANTS[ATOMIC].text}")])
@@ -126,9 +126,9 @@ def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None
         return None
     if any(other.outcome is EventType.INFO and writes(other, expected) for other in on_key):
         return None
-    one, other = evidence.serving_leadership(before), evidence.serving_leadership(operation)
-    if one is None or other is None or (one.node, one.term) != (other.node, other.term):
+    earlier, leader = evidence.serving_leadership(before), evidence.serving_leadership(operation)
+    if earlier is None or leader is None or (earlier.node, earlier.term) != (leader.node, leader.term):
         return None
-    matched = f"{other.node} let {describe_operation(operation)} match at entry {index:,}"
+    matched = f"{leader.node} let {describe_operation(operation)} match at entry {index:,}"
     replaced = f", though {describe_operation(before)} had replaced that at entry {before.log_index:,}"
     return cause(IN_ORDER, [operation_claim(matched, operation), operation_claim(replaced, before)])

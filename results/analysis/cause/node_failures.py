@@ -130,6 +130,7 @@ class _Crash:
         """Returns when the node answered status polls, except where a restarted server failed right afterwards."""
         timeline = self._evidence.node_timelines.get(self.node)
         states = timeline.states if timeline else ()
+        # A state with a line comes from a trace rather than a poll.
         polls = [state.time for state in states if state.role != UNAVAILABLE and not state.line]
         for process in self.exits[1:]:
             answered = {time for time in polls if process.started <= time <= process.time}
@@ -212,7 +213,8 @@ def _origin_in_file(damage: Damage, warnings: Sequence[Claim], crash: _Crash, ev
         claims.append(replace(mentions[0], text=f". It then logged: {mentions[0].text}"))
         events.append(mentions[0])
     suspected = [damage]
-    # Errors seldom name a file that is missing, so one that the fault lost is suspected too, unless they name this one.
+    # Errors seldom name a missing file. So unless they name the damaged one, the files that the fault lost are
+    # suspected too.
     if not mentions and not names_file(crash.error, damage.path):
         suspected += [each for each in damage_of(damage.fault, crash.node) if each.only_under_posix]
     damaged_ns, _ = fault.span_ns  # later faults only delayed the crash
@@ -247,7 +249,7 @@ def _dependencies(node: str, evidence: Evidence) -> list[str]:
 def _last_fault(
     nodes: Sequence[str], begin: int, end: int, evidence: Evidence, *, crashes_first: bool = True
 ) -> Claim | None:
-    """Returns the last fault on any of the nodes in a period. An unconfirmed one counts only if it is alone."""
+    """Returns the last fault on any of the nodes in a period. Confirmed faults are preferred, then crashes."""
     faults = _faults_on(nodes, begin, end, evidence)
     faults = [fault for fault in faults if fault.effective] or faults
     if crashes_first:

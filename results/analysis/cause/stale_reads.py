@@ -43,8 +43,8 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     if stale is None:
         return None
     old, lease = stale.leadership, operation.invoke.read == "lease"
-    begin, end = operation.span_ns
-    begin, end = max(begin, old.begin), min(end, old.end)
+    sent, answered = operation.span_ns
+    begin, end = max(sent, old.begin), min(answered, old.end)
     newer = [each for each in evidence.leaderships if each.term > old.term and each.begin <= end and each.end >= begin]
     newer.sort(key=lambda leadership: leadership.term)
     if not newer or not (lease or _may_be_unconfirmed(old, end, evidence)):
@@ -72,10 +72,11 @@ def _may_be_unconfirmed(leadership: Leadership, time: int, evidence: Evidence) -
 def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects a read at a new leader that lacked committed entries or did not know that they were committed."""
     stale = _stale_read(operation, evidence)
-    known = evidence.committed_by(operation.invoke.time)
+    known = evidence.committed_by(operation.invoke.time)  # the state of the node with the highest commit index
     if stale is None or known is None or known.commit < stale.missed:
         return None
-    elected, (begin, end) = stale.leadership.elected, operation.span_ns
+    elected = stale.leadership.elected
+    begin, end = operation.span_ns
     timeline = evidence.timelines[stale.leadership.node]
     if not timeline.is_traced or any(state.commit >= stale.missed for state in timeline.within(elected.time, begin)):
         return None

@@ -27,6 +27,7 @@ from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import mappings, plain, whole
 
 _ERROR: Final = re.compile(r"(?i:err|fatal|ftl|panic|critical)|\b[EFC]\d*\b")
+"""Matches the log levels of errors, as a word or as a single letter such as in E0412."""
 
 
 def describe_pause(pause: Pause, evidence: Evidence) -> str:
@@ -62,7 +63,7 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
         return f"Work resumed by {format_time(seen_ns)}"
     crashes = [fault for fault in faults if crash_effect(fault)]
     fault = crashes[-1] if crashes else faults[-1]
-    if not fault.id:
+    if not fault.id:  # only the final restart has none
         return "Work resumed only after the final restart"
     event = fault_event(fault, main_victim(fault), evidence)
     return f"Work resumed only after {event.node} {event.text} {event.moment}"
@@ -77,7 +78,7 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
         return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
     event = fault_event(fault, replica or main_victim(fault), evidence)
     claims = [replace(event, text=event.as_sentence())]
-    # Work had no chance to resume before a crash that outlasted the first fault, so either may be to blame.
+    # If a node was still down when that fault ended, work had no chance to resume, so either fault may be to blame.
     for other in evidence.during(fault.until_ns, fault.until_ns):
         if other is not fault and other.id and other.effective and crash_effect(other) and not replica:
             event = fault_event(other, main_victim(other), evidence)
@@ -123,7 +124,9 @@ def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
 def _stopping_fault(
     stopped_ns: int, operations: Sequence[int], replica: str | None, evidence: Evidence
 ) -> Fault | None:
-    """Returns the first fault between the last advance and the oldest waiting request, or else the last earlier one."""
+    """Returns the first fault between the last advance and the oldest waiting request, or else the last earlier one.
+
+    `operations` are those of the pause, beginning with that request. A fault that interrupts work is preferred."""
     faults = [fault for fault in evidence.disruptions if fault.effective and victims(fault)]
     faults = [fault for fault in faults if replica is None or replica in victims(fault)]
     requests = evidence.operations_at(operations)

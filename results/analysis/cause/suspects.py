@@ -32,7 +32,7 @@ class Suspects(NamedTuple):
     """The nodes that may have caused one anomaly."""
 
     periods: Mapping[str, tuple[int, int]]
-    """For each node, the time from when it was last known to be correct until it went wrong."""
+    """For each node, the period from when it was last known to be correct until it went wrong."""
     events: Sequence[Claim] = ()
     """What the anomaly consists of, such as a write and the read that missed it. The failure is the last."""
 
@@ -43,7 +43,10 @@ class Suspects(NamedTuple):
     @property
     def last_correct_ns(self) -> int:
         """When the data was last known to be correct: the start of the first of several operations, or else 0."""
-        return self.events[0].span_ns[0] if len(self.events) > 1 and self.events[0].operation is not None else 0
+        if len(self.events) < 2 or self.events[0].operation is None:
+            return 0
+        begin, _ = self.events[0].span_ns
+        return begin
 
     def distance_ns(self, begin: int, end: int) -> int:
         """Returns the time between a period and the closest event of the anomaly."""

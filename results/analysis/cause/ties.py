@@ -43,6 +43,7 @@ from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import MAX_EVENTS, Cause, Claim
 
 CATCH_UP_NS: Final = 10_000_000_000
+"""A node that replaces its data within this time after an outage probably does so because of that outage."""
 MIN_CONTEXT: Final = 2
 """Events with a weak tie are added only until this many accompany those of the anomaly itself."""
 
@@ -133,7 +134,7 @@ class _Finder:
 
     def only_outage(self) -> Iterator[Claim]:
         """There was one outage since a missed write, or else since a suspect was correct, and it hit a suspect."""
-        begins = [begin + NEAR_NS for begin, _ in self._suspects.periods.values()]
+        begins = [begin + NEAR_NS for begin, _ in self._suspects.periods.values()]  # without the periods' margin
         since = self._suspects.last_correct_ns or min(begins, default=0)
         outages = [each for each in self._evidence.during(since, self._suspects.end_ns) if each.effects & OUTAGES]
         is_only = len(outages) == 1 and outages[0].effective and self._suspects.hit_by(outages[0])
@@ -153,7 +154,8 @@ class _Finder:
 
     def _last_outage(self, node: str, begin: int, end: int) -> list[Claim]:
         outages = [each for each in self._evidence.during(begin, end, self._faults) if each.effects & OUTAGES]
-        return [fault_event(each, node, self._evidence) for each in outages if node in victims(each)][-1:]
+        on_node = [each for each in outages if node in victims(each)]
+        return [fault_event(on_node[-1], node, self._evidence)] if on_node else []
 
     def faults_in_effect(self) -> list[Claim]:
         """A fault was active on a suspect during one of the anomaly's own events."""
@@ -242,6 +244,7 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
     """Gives a cause its account: the anomaly's own events, the faults that it cites, and the best of the others."""
     finder = _Finder(suspects, evidence)
     tied = _tied_events(TIES, finder, suspects)
+    # These are by the fault's id, which is empty for the final restart.
     tied_faults = {event.fault or "": event for _, event in tied if event.fact == "fault"}
     cited = [fault for fault in cited_faults(cause.claims, evidence) if victims(fault)]
     account = [*reversed(suspects.events)]
@@ -260,7 +263,8 @@ def _with_second_sentence(cause: Cause, tied: Sequence[_TiedEvent], *, says_litt
     for tie, event in tied:
         is_stated = any(claim.time == event.time or claim.fact == event.fact == "leader" for claim in cause.claims)
         if not is_stated and (tie.is_always_stated or (says_little and not tie.is_weak)):
-            first = cause.sentences[0]
-            claims = (*first, replace(event, text=f". {event.as_sentence()}"), *cause.claims[len(first) :])
+            first_sentence = cause.sentences[0]
+            rest = cause.claims[len(first_sentence) :]
+            claims = (*first_sentence, replace(event, text=f". {event.as_sentence()}"), *rest)
             return replace(cause, text="".join(claim.text for claim in claims), claims=claims)
     return cause

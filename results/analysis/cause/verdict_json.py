@@ -66,7 +66,7 @@ def _with_suspected_writes(anomalies: Sequence[Any], found: Sequence[Cause], evi
     """Adds the write of each hypothesis to the counterexamples on its key, which may lack it."""
     extended = [*anomalies]
     for each in found:
-        write = next((claim for claim in each.claims if claim.fact in VERBS), None)
+        write = next((claim for claim in each.claims if claim.fact in VERBS), None)  # VERBS has each kind of hypothesis
         if write is None:
             continue
         for position in each.anomalies:

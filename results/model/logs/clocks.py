@@ -70,7 +70,7 @@ class Clock:
     foreign: bool = False
     """True if the clock differs from the harness's by an amount that nobody measured."""
     written: Sequence[tuple[int, int]] = ()
-    """The numbers of lines without a timestamp, and when they were written. Each time holds until the next number."""
+    """When lines without a timestamp were written, as (line number, time). A time also covers the following lines."""
 
     @cached_property
     def year(self) -> int:
@@ -87,12 +87,15 @@ class Clock:
 
     @cached_property
     def _buckets(self) -> dict[int | None, list[_Alternative]]:
-        """Indexes the possible offsets by the readings that they allow. Those that allow too many are under None."""
+        """Indexes the possible offsets by the readings that they allow, so that `true_times` need not try them all.
+
+        An offset that allows too many readings is under None, and is always tried."""
         buckets: dict[int | None, list[_Alternative]] = {}
         for begin, end, offsets in self.pieces:
             for low, high in offsets:
                 keys = range((begin + low - NS) // _BUCKET_NS, (end + high) // _BUCKET_NS + 1)
-                for key in keys if keys.stop - keys.start <= _MAX_BUCKETS else [None]:
+                is_too_wide = keys.stop - keys.start > _MAX_BUCKETS
+                for key in [None] if is_too_wide else keys:
                     buckets.setdefault(key, []).append(_Alternative(begin, end, low, high))
         return buckets
 
@@ -109,6 +112,7 @@ def node_clock(
     whole_run = Piece(-SLACK_NS, end_ns + SLACK_NS, [_CORRECT])
     if node is None or backend.simulated:
         return Clock(base_ns, [whole_run], simulated=node is not None)
+    # A clock fault that names no targets may have hit any node.
     skews = [
         fault
         for fault in faults
@@ -129,7 +133,10 @@ def node_clock(
 
 
 def _injected(fault: Fault, end_ns: int) -> Iterator[Piece]:
-    """Yields the offsets that one fault added to a clock."""
+    """Yields the offsets that one fault added to a clock.
+
+    A jump has `offset_s`. A strobe also has `period_s`, and alternates with the correct time. A drift adds `step_s`
+    once per `period_s`. Outside the period in which the fault was surely active, the clock may also be correct."""
     value, begin, end = fault.details, fault.from_ns, fault.to_ns(end_ns)
     offset, step, period = (_nanoseconds(value.get(name)) for name in ("offset_s", "step_s", "period_s"))
     sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)
@@ -168,16 +175,17 @@ def _drifting(polls: Sequence[tuple[int, int]]) -> Iterator[Piece]:
     """Yields the offsets of a clock that runs at the wrong rate, and is correct whenever its server starts."""
     steps = [(-SLACK_NS, 0), *polls]
     for (begin, before), (end, after) in pairwise(steps):
-        bounds = (before, after, 0) if abs(after) < abs(before) else (before, after)
+        has_restarted = abs(after) < abs(before)
+        bounds = (before, after, 0) if has_restarted else (before, after)
         yield Piece(begin, end, [(min(bounds), max(bounds))])
-    time, last = polls[-1]
+    time, last = polls[-1]  # after the last poll, allow anything from a restart to twice its offset
     yield Piece(time, time + SLACK_NS, [(min(0, 2 * last), max(0, 2 * last))])
 
 
 def _sum(sources: Sequence[Sequence[Piece]]) -> list[Piece]:
     """Adds up independent offsets. The pieces of one source are in order and do not overlap."""
     edges = sorted({time for piece in chain.from_iterable(sources) for time in (piece.begin, piece.end)})
-    totals: list[list[Range]] = [[_CORRECT] for _ in edges[1:]]
+    totals: list[list[Range]] = [[_CORRECT] for _ in edges[1:]]  # the offsets between each two edges
     for piece in chain.from_iterable(sources):
         for position in range(bisect_right(edges, piece.begin) - 1, bisect_right(edges, piece.end) - 1):
             sums = sorted({(low + a, high + b) for low, high in totals[position] for a, b in piece.offsets})

@@ -111,17 +111,17 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     zone_ns = _zone(next(filter(None, stamps), None), clock)
     # For each line, the periods in which it may have been written.
     options = [[] if stamp is None else _true_times(stamp, zone_ns, clock) for stamp in stamps]
-    for position, (number, _) in enumerate(lines):
+    for position, (number, _) in enumerate(lines):  # a line without a timestamp may have a recorded time
         time_ns = _recorded_time(number, clock) if stamps[position] is None else None
         if time_ns is not None:
             stamps[position] = Timestamp(time_ns, DISORDER_NS, 0)
             options[position] = [(time_ns, time_ns + DISORDER_NS)]
-    if len(clock.pieces) > 1:
+    if len(clock.pieces) > 1:  # the clock was skewed, so a timestamp may be ambiguous
         options = _drop_early(options)
         options = _mirror(_drop_early(_mirror(options)))  # drops the times that lie after a later line
     upper_bounds = _upper_bounds(options)
-    first = next(filter(None, options), None)
-    time = None if first is None else _estimate(first, -UNBOUNDED_NS)
+    first_periods = next(filter(None, options), None)
+    time = None if first_periods is None else _estimate(first_periods, -UNBOUNDED_NS)
     earliest = -UNBOUNDED_NS
     placed = []
     for (number, text), stamp, periods, latest in zip(lines, stamps, options, upper_bounds, strict=True):
@@ -135,7 +135,10 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
 def _recorded_time(number: int, clock: Clock) -> int | None:
     """Returns when the backend saw a line being written, if it recorded that."""
     position = bisect_right(clock.written, (number, UNBOUNDED_NS))
-    return clock.written[position - 1][1] if position else None
+    if not position:
+        return None
+    _, time_ns = clock.written[position - 1]
+    return time_ns
 
 
 def _timestamp(text: str, clock: Clock) -> Timestamp | None:
@@ -162,7 +165,8 @@ def _true_times(stamp: Timestamp, zone_ns: int, clock: Clock) -> list[Range]:
 
 def _drop_early(options: Sequence[list[Range]]) -> list[list[Range]]:
     """Removes the times that lie before an earlier line. A line that is out of order keeps all of its times."""
-    kept, floor = [], -UNBOUNDED_NS
+    kept = []
+    floor = -UNBOUNDED_NS  # the earliest time at which the previous line may have been written
     for periods in options:
         limit = floor - DISORDER_NS
         possible = [(max(begin, limit), end) for begin, end in periods if end >= limit]
@@ -178,6 +182,7 @@ def _mirror(options: Sequence[list[Range]]) -> list[list[Range]]:
 
 
 def _upper_bounds(options: Sequence[list[Range]]) -> list[int]:
+    """Returns the latest time of each line. A line without a time is bounded by the next one that has one."""
     bounds, latest = [], UNBOUNDED_NS
     for periods in reversed(options):
         latest = max((end for _, end in periods), default=latest)
@@ -186,7 +191,7 @@ def _upper_bounds(options: Sequence[list[Range]]) -> list[int]:
 
 
 def _estimate(periods: Sequence[Range], previous: int) -> int:
-    """Picks a time in the first narrow period that follows the previous line, as far as there is such a period."""
+    """Picks a time in one of the periods. It prefers those that follow the `previous` line, and then narrow ones."""
     following = [(begin, end) for begin, end in periods if end >= previous - DISORDER_NS] or periods
     narrow = [(begin, end) for begin, end in following if end - begin <= DISORDER_NS] or following
     begin, end = narrow[0]

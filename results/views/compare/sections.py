@@ -194,6 +194,7 @@ def _recovery(sides: Sides) -> Iterable[Row]:
 def _values(
     rows: tuple[Mapping[str, object], Mapping[str, object]], name: str, field: str, scale: float = 1
 ) -> tuple[float | None, float | None]:
+    """Returns one field of the row `name` on each side, or None where that is missing."""
     one, other = (getattr(side[name], field) if name in side else None for side in rows)
     return None if one is None else one * scale, None if other is None else other * scale
 
@@ -203,11 +204,11 @@ def _faults(sides: Sides) -> Iterable[Row]:
     active = _both(sides, lambda side: [fault for fault in side.faults if fault.in_force])
     recovery = _both(sides, lambda side: {row.fault: row for row in side.verdict.availability.recovery})
     for one, other in align_faults(*active):
-        known = one or other
-        assert known is not None
+        either = one or other
+        assert either is not None
         began_s = None if one is None or other is None else (one.from_ns / 1e9, other.from_ns / 1e9)
         tone = Tone.OTHER if began_s is None else Tone.SAME
-        what = f"{known.kind} {known.variant}".strip()
+        what = f"{either.kind} {either.variant}".strip()
         yield Row(
             what, _describe_fault(one, recovery[0]), _describe_fault(other, recovery[1]), tone=tone, began_s=began_s
         )
@@ -226,11 +227,12 @@ def _describe_fault(fault: Fault | None, recovery: Mapping[str, Recovery]) -> st
 
 def align_faults(one: Sequence[Fault], other: Sequence[Fault]) -> Iterator[Pair]:
     """Yields pairs of corresponding faults in order. A fault without a counterpart is paired with None."""
-    kinds, others = ([(fault.kind, fault.variant) for fault in side] for side in (one, other))
-    matcher = SequenceMatcher(None, kinds, others, autojunk=False)
-    at, to = 0, 0
+    one_kinds = [(fault.kind, fault.variant) for fault in one]
+    other_kinds = [(fault.kind, fault.variant) for fault in other]
+    matcher = SequenceMatcher(None, one_kinds, other_kinds, autojunk=False)
+    one_end, other_end = 0, 0  # where the previous matching block ended
     for block in matcher.get_matching_blocks():
-        yield from ((fault, None) for fault in one[at : block.a])
-        yield from ((None, fault) for fault in other[to : block.b])
-        at, to = block.a + block.size, block.b + block.size
-        yield from zip(one[block.a : at], other[block.b : to], strict=True)
+        yield from ((fault, None) for fault in one[one_end : block.a])
+        yield from ((None, fault) for fault in other[other_end : block.b])
+        one_end, other_end = block.a + block.size, block.b + block.size
+        yield from zip(one[block.a : one_end], other[block.b : other_end], strict=True)

@@ -58,6 +58,7 @@ class AnomalyView:
 
     @property
     def jump(self) -> str:
+        """The event indexes of the operations, for links to the timeline."""
         return ",".join(str(operation.invoked) for operation in self.operations)
 
 
@@ -111,7 +112,7 @@ def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[
 def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
     """Groups anomalies by cause. Unexplained ones come last, grouped by checker and kind."""
     groups = []
-    remaining = {view.number - 1: view for view in views}
+    remaining = {view.number - 1: view for view in views}  # by position in verdict.json
     kinds: dict[tuple[str, str], list[AnomalyView]] = defaultdict(list)
     for cause in causes:
         positions = [position for position in cause.anomalies if position in remaining]

@@ -191,7 +191,7 @@ def _moments(operation: Operation) -> list[int]:
 
 def _scale(operations: Sequence[Operation], more: Sequence[int]) -> Scale:
     moments = [*more, *(moment for operation in operations for moment in _moments(operation))]
-    needs = []
+    needs = []  # the start, the end and the minimum width of each bar
     for operation in operations:
         end = response_ns(operation)
         if end is not None and end > operation.invoke.time:
@@ -295,7 +295,7 @@ def _draw_neighbours(
 
 def draw_faults(picture: Drawing, context: DiagramContext, scale: Scale) -> None:
     """Packs faults into lanes of labelled bars without overlap. Faults that do not fit are only counted."""
-    free = [0.0] * MAX_LANES
+    free = [0.0] * MAX_LANES  # the position from which each lane is free
     left_out = 0
     for fault in faults_within(context, scale.begin_ns, scale.end_ns):
         x, right = scale.at(fault.from_ns), scale.at(fault.to_ns(context.end_ns))
@@ -337,9 +337,11 @@ def _place_label(fault: Fault, left: float, right: float, scale: Scale, free: Se
     for text in (fault.name, f"{fault.label} {fault.kind}", fault.label):
         width = 12 + SMALL_PX * display_width(text)
         if left + width > scale.positions[-1]:  # it would leave the picture, so it ends where the fault does
-            begin, end, x, anchor = min(left, right - width), right, max(right - 6, GUTTER + width), "end"
+            begin, end = min(left, right - width), right
+            x, anchor = max(right - 6, GUTTER + width), "end"
         else:
-            begin, end, x, anchor = left, max(right, left + width), left + 6, "start"
+            begin, end = left, max(right, left + width)
+            x, anchor = left + 6, "start"
         for lane, free_from in enumerate(free):
             if free_from <= begin:
                 return _Placement(text, lane, x, anchor, end)
@@ -381,7 +383,8 @@ def leader_bar(span: RolePeriod, scale: Scale, y: float) -> Bar:
     text = next(text for text in texts if SMALL_PX * len(text) + 8 <= width or not text)
     about = f"{plain(span.node, 40)} believed it was the leader" + ("" if term is None else f" of term {term}")
     times = f"from {seconds_text(span.begin_ns)} s to {seconds_text(span.end_ns)} s"
-    return Bar(x, y, width, 16, text, "", f"{about} {times}", "leader", "ok", False, -1)
+    tooltip = f"{about} {times}"
+    return Bar(x, y, width, 16, text, caption="", title=tooltip, f="leader", outcome="ok", open=False, index=-1)
 
 
 def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> None:
@@ -391,7 +394,7 @@ def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -
     decimals = 3 if all(after - before >= 1_000_000 for before, after in pairwise(moments)) else 6
     free_from = [0.0, 0.0]  # for each of the two rows of labels
     for moment in moments:
-        # Rounded as in the anomaly's text, where the moments are far enough apart to keep their order.
+        # Times are rounded as in the anomaly's text, unless they are so close that they need more digits.
         text = seconds(moment) if decimals == 3 else f"{seconds_text(moment, decimals)} s"
         x, half = scale.at(moment), SMALL_PX * len(text) / 2 + 4
         row = next((row for row, free in enumerate(free_from) if x - half >= free), None)
@@ -406,9 +409,9 @@ def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -
 
 
 def _draw_gaps(picture: Drawing, operations: Sequence[Operation], scale: Scale, y: float) -> None:
-    ends = [(operation.invoke.time, response_ns(operation)) for operation in operations]
+    spans = [(operation.invoke.time, response_ns(operation)) for operation in operations]
     for before, after in pairwise(scale.moments[1:-1]):
-        busy = any(begin <= before and end is not None and end >= after for begin, end in ends)
+        busy = any(begin <= before and end is not None and end >= after for begin, end in spans)
         text = duration_text(after - before)
         x, right, text_width = scale.at(before), scale.at(after), SMALL_PX * len(text)
         if not busy and text_width + 24 <= right - x:

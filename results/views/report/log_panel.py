@@ -21,7 +21,9 @@ BUDGET_BYTES: Final = 1_500_000
 MAX_CHARACTERS: Final = 2000
 MAX_MOMENTS: Final = 40
 ANOMALY_WEIGHT, FAULT_WEIGHT = 1, 4
+"""A line's distance from a moment is multiplied by this, so more lines are kept around anomalies."""
 PLAIN, WARNS, OMITTED = range(3)
+"""The kinds of row: an ordinary line, a warning or an error, and a notice of omitted lines."""
 _COLOUR: Final = re.compile(r"\x1b\[[\d;]*m")
 _JSON_MESSAGE: Final = re.compile(r'"(?:msg|message)": ?"')
 

@@ -129,10 +129,13 @@ def read_messages(path: Path, listed: Sequence[str], focus: tuple[int, int] | No
         return None
     if focus is not None and not outline.whole.begin_ns <= focus[1] <= outline.whole.end_ns:
         focus = None
-    first = _initial_view(outline, focus)
-    embedded = _embedded_interval(outline, first)
+    view = _initial_view(outline, focus)
     diagram = MessageDiagram(
-        outline.nodes, embedded, _narrow(outline, first, focus), focus is not None, len(outline.sends)
+        nodes=outline.nodes,
+        interval=_embedded_interval(outline, view),
+        first=_narrow(outline, view, focus),
+        focused=focus is not None,
+        total=len(outline.sends),
     )
     _Reader(diagram).read(path)
     return diagram
@@ -184,32 +187,33 @@ def _initial_view(outline: Outline, focus: tuple[int, int] | None) -> Interval:
     return Interval(min(begin_ns, end_ns - 1000), end_ns)
 
 
-def _narrow(outline: Outline, first: Interval, focus: tuple[int, int] | None) -> Interval:
+def _narrow(outline: Outline, view: Interval, focus: tuple[int, int] | None) -> Interval:
     """Shrinks the initial view to a legible number of messages, most of them before the anomaly's end."""
-    sends, end_ns = outline.sends, first.end_ns
+    sends, end_ns = outline.sends, view.end_ns
     if focus is not None:
         soon = bisect_right(sends, focus[1]) + MAX_INITIAL_MESSAGES // 5
         if soon < len(sends):
             end_ns = min(end_ns, sends[soon])
     oldest = bisect_right(sends, end_ns) - MAX_INITIAL_MESSAGES
-    begin_ns = max(first.begin_ns, sends[oldest]) if oldest > 0 else first.begin_ns
+    begin_ns = max(view.begin_ns, sends[oldest]) if oldest > 0 else view.begin_ns
     return Interval(min(begin_ns, end_ns - 1000), end_ns)
 
 
-def _embedded_interval(outline: Outline, first: Interval) -> Interval:
+def _embedded_interval(outline: Outline, view: Interval) -> Interval:
     """Returns the largest interval around the initial view that stays within the message limit."""
     sends = outline.sends
     if len(sends) <= MAX_MESSAGES:
         return outline.whole
-    before, after = bisect_left(sends, first.begin_ns), bisect_right(sends, first.end_ns)
+    before, after = bisect_left(sends, view.begin_ns), bisect_right(sends, view.end_ns)
     spare = MAX_MESSAGES - (after - before)
     if spare <= 0:
-        return Interval(sends[after - MAX_MESSAGES], first.end_ns)
+        return Interval(sends[after - MAX_MESSAGES], view.end_ns)
+    # Half of the spare messages go to each side, unless the file begins or ends there.
     low = max(0, before - spare // 2)
     high = min(len(sends), low + MAX_MESSAGES)
     low = max(0, high - MAX_MESSAGES)
     end_ns = outline.whole.end_ns if high == len(sends) else sends[high - 1]
-    return Interval(outline.whole.begin_ns if low == 0 else sends[low], max(end_ns, first.end_ns))
+    return Interval(outline.whole.begin_ns if low == 0 else sends[low], max(end_ns, view.end_ns))
 
 
 class _Reader:
@@ -268,12 +272,14 @@ class _Reader:
             state.down, state.down_ns, state.paused_as = "paused", drawn_ns, paused_as
         elif event == "resume" and state.down == "paused":
             self._end_down(node, drawn_ns)
-            (state.role, state.term), state.role_ns = state.paused_as, drawn_ns
+            state.role, state.term = state.paused_as
+            state.role_ns = drawn_ns
 
     def _begin_role(self, node: int, time: int, record: Record, *, restarted: bool) -> None:
         """Starts a new role period for a node, unless the record repeats its current role and term."""
         state = self._states[node]
-        role, term = None if record.role is None else plain(record.role, 24), whole(record.term)
+        role = None if record.role is None else plain(record.role, 24)
+        term = whole(record.term)
         if not restarted and (role, term) == (state.role, state.term):
             return
         self._end_role(node, time)
@@ -301,7 +307,7 @@ class _Reader:
         if message is None or time < message.sent_ns:
             return
         status = DELIVERED if event == "deliver" else LOST
-        if message.status != IN_FLIGHT:
+        if message.status != IN_FLIGHT:  # a further delivery of the same message gets an arrow of its own
             if status == LOST or len(self._diagram.messages) >= MAX_MESSAGES:
                 return
             message = replace(message, status=IN_FLIGHT, duplicate=True)

@@ -138,7 +138,7 @@ def _context(data: RunData) -> dict[str, Any]:
     colours = kind_colours(model.faults)
     context = DiagramContext(model.faults, colours, model.leader_periods, model.end_ns)
     word, sentence = formatting.describe_verdict(data.verdict)
-    others = [event for event in model.nemesis if event.fault is None]
+    others = [event for event in model.nemesis if event.fault is None]  # notes, load changes and final steps
     return {
         **_assets(),
         **_findings(data, context),
@@ -237,7 +237,7 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
         (f"{outcomes[EventType.INFO]:,}", "indeterminate"),
     ]
     if model.faults or not data.standalone:
-        # The verdict does not count a fault that met no traffic, and the banner shows its figure.
+        # The verdict's count leaves out faults that met no traffic. It is preferred, because the banner shows it too.
         effective = sum(each.effective for each in model.faults) if verdict.faults is None else verdict.effective_faults
         facts.append((f"{effective:,} of {len(model.faults):,}", "faults took effect"))
         facts.append((f"{len(mappings(model.run.get('nodes'))) or '–'}", "nodes"))
@@ -250,7 +250,8 @@ def _history(data: RunData, context: DiagramContext) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
     verdict = decode_verdict(data.verdict)
     anomaly_numbers: dict[int, int] = {}
-    for number, anomaly in reversed([*enumerate(verdict.anomalies, 1)]):  # an operation's first anomaly wins
+    # In reverse, so that an operation of several anomalies is left with the number of the first.
+    for number, anomaly in reversed([*enumerate(verdict.anomalies, 1)]):
         anomaly_numbers |= dict.fromkeys(anomaly.operations, number)
     return {
         **columns(data.model.operations),

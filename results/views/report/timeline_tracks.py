@@ -49,19 +49,21 @@ def role_tracks(data: RunData) -> list[dict[str, Any]]:
 
 
 def _track(title: str, names: Sequence[str], timelines: Mapping[str, NodeTimeline]) -> dict[str, Any]:
-    """`roles` has the rows [position in `names`, start, end, role, term]."""
+    """Returns one track, in which `roles` has the rows [position in `names`, start, end, role, term]."""
     rows = []
     for node, timeline in timelines.items():
         if plain(node, 40) in names:
             lane = names.index(plain(node, 40))
             for _, role, term, begin_ns, end_ns in timeline.periods():
-                rows.append([lane, microseconds(begin_ns), microseconds(end_ns), plain(role, 20), term and str(term)])
+                shown_term = str(term) if term else term  # as text, because JavaScript would round a large number
+                rows.append([lane, microseconds(begin_ns), microseconds(end_ns), plain(role, 20), shown_term])
     return {"title": title, "nodes": names, "roles": rows}
 
 
 def versions(nemesis: Sequence[Event], end_ns: int) -> dict[str, list[list[Any]]]:
     """Maps each node to its [start, end, version] rows. It is empty unless the run changed a version."""
-    changes, rows = version_changes(nemesis), {}
+    changes = version_changes(nemesis)
+    rows = {}
     for node, first in initial_versions(nemesis).items():
         steps = [(0, first), *((change.time, change.new) for change in changes if change.node == node)]
         rows[plain(node, 40)] = [
@@ -96,7 +98,7 @@ def backlog(data: RunData) -> dict[str, Any] | None:
     for event in sorted(events, key=lambda event: event.index):
         work.observe(event)
     # At each time, the requests accepted minus those first seen. Their running sum is the backlog.
-    changes = Counter({0: 0, data.model.end_ns: 0})
+    changes = Counter({0: 0, data.model.end_ns: 0})  # so that the curve spans the whole run
     changes.update(time_ns for times in work.waiting().values() for time_ns in times)
     changes.update(accepted_ns for accepted_ns, _ in work.latencies_ns)
     changes.subtract(seen_ns for _, seen_ns in work.latencies_ns)

@@ -156,6 +156,7 @@ def _draw(
     draw_faults(picture, context, scale)
     picture.rows_top = picture.height
     row = TALL_ROW if len(shown) <= FEW_NODES else ROW
+    # A rail is the height of a node's line.
     rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}
     picture.rows += [Label(GUTTER - 12, rail + 4, shorten(name, 15)) for name, rail in rails.items()]
     picture.height = picture.height + ROW + row * (len(shown) - 1) + 4
@@ -187,15 +188,16 @@ def _label(message: _Message) -> str:
 def _downtime_bar(down: _Downtime, scale: Scale, y: float, found_ns: int) -> Bar:
     x = scale.at(down.crashed_ns)
     width = max(scale.at(down.started_ns or found_ns) - x, 2.0)
-    return Bar(x, y, width, 16, "down", "", f"{down.node} was down", "down", "ok", down.started_ns is None, -1)
+    title, is_open = f"{down.node} was down", down.started_ns is None
+    return Bar(x, y, width, 16, "down", caption="", title=title, f="down", outcome="ok", open=is_open, index=-1)
 
 
 def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mapping[str, float], scale: Scale) -> None:
     """Draws the message arrows, omitting labels that would overlap. The tooltip always has the full text."""
-    free: dict[float, float] = {}
+    free: dict[float, float] = {}  # for each height of labels, the position from which it is free
     for message in messages:
         x, rail, other = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]
-        side = 9 if other > rail else -9
+        side = 9 if other > rail else -9  # the arrow starts and ends this far from the rails
         arrived = message.until_ns is not None and not message.lost
         end_x = scale.positions[-1] if message.until_ns is None else scale.at(message.until_ns)
         label, text_y = _label(message), rail + (20 if side > 0 else -12)
