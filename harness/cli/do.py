@@ -37,7 +37,7 @@ def do(words: tuple[str, ...], run: str | None, results: Path, as_json: bool) ->
 
     `raftstorm do help` lists the commands, and `raftstorm docs live` explains them.
     """
-    if "-h" in words:  # not an option, because click would also find it in the duration -3h
+    if "-h" in words:  # -h is not declared as an option, because click would also find it in the duration -3h
         click.echo(click.get_current_context().get_help())
         return
     if len(words) == 1 and words[0] in HELP_COMMANDS:  # needs no run

@@ -44,11 +44,12 @@ from raftstorm.results.storage.replay_command import explicit_options
 DEFAULT_MINUTES: Final = 10.0
 REAL_NODE_OPTIONS: Final = frozenset({"system", "compose", "cluster", "server", "inventory", "image"})
 """Any of these, or a file, selects real nodes."""
-OWN_OPTIONS: Final = ("seed", "runs", "name", "results")
+_SEARCH_WIDE_OPTIONS: Final = ("seed", "runs", "name", "results")
 """The options of a run that apply to the search as a whole."""
 NOT_OFFERED: Final = frozenset(
-    {*OWN_OPTIONS, "schedule", "keep", "steered", "unattended", "opens", "fork", "focus", "simulator-version"}
+    {*_SEARCH_WIDE_OPTIONS, "schedule", "keep", "steered", "unattended", "opens", "fork", "focus", "simulator-version"}
 )
+"""The options that the user cannot pass on to the runs, by their stored keys: "steered" is --interactive, and so on."""
 VARIES: Final = "varies between runs"
 USUAL_OPTIONS: Final = (
     *("compose", "system", "minutes", "keep-going", "expected", "param"),
@@ -115,22 +116,24 @@ def explore(
     occurred), 3 could not run, 130 interrupted before anything failed.
     """
     given = override(load_file(experiment) if experiment else {}, normalize(given_options(flags)))
-    own = {key: given.pop(key, None) for key in OWN_OPTIONS}
-    runs = own.pop("runs")
+    search_wide = {key: given.pop(key, None) for key in _SEARCH_WIDE_OPTIONS}
+    runs = search_wide.pop("runs")
     require_positive(minutes=minutes, runs=runs, jobs=jobs)
     if workers is not None:
         _reject({"jobs": jobs}, "--workers, which uses every worker thread")
     if resume is None:
         store, is_real = None, _selects_real_nodes(given, from_file=experiment is not None)
     else:
-        _reject(own | {"learn" if learns else "blind": learns}, "--resume, which keeps the original options")
+        learning_flag = "learn" if learns else "blind"
+        _reject(search_wide | {learning_flag: learns}, "--resume, which keeps the original options")
         store = open_search(resume)
         given, is_real = _resumed_options(store, given, from_file=experiment is not None), store.settings.real
     if learns:
         echo("--learn has no effect: searches always use consecutive seeds.", err=True)
     create_session = _real_session if is_real else _simulated_session
-    session = create_session(given, store, own, keep_going, jobs, workers)
-    session.run(None if minutes is None and runs is not None else 60 * (minutes or DEFAULT_MINUTES), runs)
+    session = create_session(given, store, search_wide, keep_going=keep_going, jobs=jobs, workers=workers)
+    is_limited_by_runs_only = minutes is None and runs is not None
+    session.run(None if is_limited_by_runs_only else 60 * (minutes or DEFAULT_MINUTES), runs)
     _report(session, as_json)
 
 
@@ -150,6 +153,7 @@ def _report(session: Session, as_json: bool) -> None:
 
 
 def _reject(options: Mapping[str, Any], conflict: str) -> None:
+    """Raises BadInput if any of these options was given."""
     for name, value in options.items():
         if value is not None:
             raise BadInput(f"--{name} cannot be combined with {conflict}.")
@@ -162,7 +166,9 @@ def _selects_real_nodes(options: Mapping[str, Any], *, from_file: bool) -> bool:
 
 
 def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file: bool) -> dict[str, Any]:
-    """Returns a stored search's options. The user may name its code again, and must if it is from elsewhere."""
+    """Returns the options of a stored search.
+
+    The user may repeat those that name code or hosts, such as --system, and must if the search is from elsewhere."""
     stored = normalize(store.settings.options)
     explicit = explicit_options(stored)
     if not from_file:  # a file may repeat the other options, since it usually is the one that started the search
@@ -174,7 +180,7 @@ def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file:
 def _real_session(
     given: Mapping[str, Any],
     store: SearchStore | None,
-    own: Mapping[str, Any],
+    search_wide: Mapping[str, Any],
     keep_going: bool,
     jobs: int | None,
     workers: str | None,
@@ -186,14 +192,14 @@ def _real_session(
     if cluster := connect_workers(workers):
         cluster.check_backend(backend, "This search")
     capacity = 2 * (jobs or CLUSTERS_PER_CPU * available_cpus())  # a run is checked while the next one starts
-    if not backend.runs_on_workers:  # it has one set of hosts
+    if not backend.runs_on_workers:  # such a backend has one set of hosts
         if jobs != 1:
             _reject({"jobs": jobs}, f"the {backend.name} backend, whose hosts serve one run at a time")
         capacity = 1
     executor = cluster.real_executor() if cluster else ProcessExecutor(capacity)
-    if space.plan.backend.has_fixed_addresses:
+    if space.plan.backend.has_fixed_addresses:  # each machine has room for one cluster
         jobs = executor.machines
-    store = store or _create_store(space.options, own, real=True)
+    store = store or _create_store(space.options, search_wide, real=True)
     explorer = Explorer(space.plan.experiment, store, keep_going=keep_going)
     return RealSession(space.plan.experiment, store, explorer, space, executor, jobs, is_remote=cluster is not None)
 
@@ -201,7 +207,7 @@ def _real_session(
 def _simulated_session(
     given: Mapping[str, Any],
     store: SearchStore | None,
-    own: Mapping[str, Any],
+    search_wide: Mapping[str, Any],
     keep_going: bool,
     jobs: int | None,
     workers: str | None,
@@ -217,14 +223,15 @@ def _simulated_session(
     node_loader.check(experiment)
     cluster = connect_workers(workers)
     options = {"simulator-version": Experiment().simulator_version, **given}
-    store = store or _create_store(options, own, varied=varied_options(experiment, given))
+    store = store or _create_store(options, search_wide, varied=varied_options(experiment, given))
     executor = cluster.simulation_executor() if cluster else local_executor(jobs)
     return SimulatedSession(experiment, store, Explorer(experiment, store, keep_going=keep_going), executor)
 
 
-def _create_store(options: Mapping[str, Any], own: Mapping[str, Any], **settings: Any) -> SearchStore:
-    seed = secrets.randbelow(MAX_SEED) if own["seed"] is None else own["seed"]
-    folder = Path(own["results"] or ROOT) / (own["name"] or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}")
+def _create_store(options: Mapping[str, Any], search_wide: Mapping[str, Any], **settings: Any) -> SearchStore:
+    seed = secrets.randbelow(MAX_SEED) if search_wide["seed"] is None else search_wide["seed"]
+    name = search_wide["name"] or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
+    folder = Path(search_wide["results"] or ROOT) / name
     options = msgspec.to_builtins(options)
     return create_search(
         folder, SearchSettings(options=dict(options), first_seed=seed, version=version("raftstorm"), **settings)

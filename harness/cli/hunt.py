@@ -109,6 +109,7 @@ def hunt(
         varied=varied_options(experiment, given),
         version=version("raftstorm"),
     )
+    # What "all" stands for grows between releases, so a resumed hunt takes these options from its journal.
     wildcards = [name for name in ("workload", "nemesis") if given.get(name) in (None, ALL, USUAL)]
     hunt_store = HuntStore(path, settings, wildcards)
     experiment = msgspec.structs.replace(
@@ -144,9 +145,10 @@ def _run(hunt: Hunt, bugs: Sequence[str | None], jobs: int | None) -> int:
         show_progress("hunting") as progress,
         local_executor(1 if on_docker else jobs) as executor,
     ):
-        interrupted = progress.interrupted
-        progress.interrupted = lambda: interrupted() or docker.interrupted
-        for result in hunt.run(bugs, BatchRunner(executor, docker) if on_docker else trial_runner(executor), progress):
+        batch_interrupted = progress.interrupted
+        progress.interrupted = lambda: batch_interrupted() or docker.interrupted  # a Docker run catches Ctrl-C itself
+        runner = BatchRunner(executor, docker) if on_docker else trial_runner(executor)
+        for result in hunt.run(bugs, runner, progress):
             finished += 1
             columns = zip(HEADERS[1:], _row(result)[1:], strict=True)
             progress.echo(f"{result.name}: " + ", ".join(f"{header} {value}" for header, value in columns if value))
@@ -192,7 +194,8 @@ def _report(experiment: Experiment, path: Path, results: Sequence[BugResult], fi
     for result in started:
         if result.verdict is Verdict.UNKNOWN:
             echo(f"{result.name} is inconclusive: {result.inconclusive_reason}", err=as_json)
-    if interrupted := finished < len(results):
+    interrupted = finished < len(results)
+    if interrupted:
         echo(f"interrupted: {finished} of {len(results)} hunts finished", err=True)
     echo(f"journal: {path}", err=True)
     if as_json:

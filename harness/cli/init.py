@@ -219,7 +219,7 @@ APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_
 @debug_option
 def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
-    entries, path = services.replace(",", " ").split(), compose[0]
+    entries, path = services.replace(",", " ").split(), compose[0]  # `entries` become the `services` option
     overrides = _overrides(path, compose[1:])
     service = client if client and _is_service(client, path, overrides) else None
     project = read_project(path, entries, client=service, overrides=overrides)
@@ -228,12 +228,7 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     if is_application and not project.selected:
         entries = [*_role_entries(topology), *entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
-    if client:
-        program = f"{'service' if service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
-        operations = APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS
-        system = PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations)
-    else:
-        system = (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports)
+    system = _system_file(client, ports, is_service=service is not None, is_application=is_application)
     files = {"system.py": system, **_option_files(path, overrides, entries, topology)}
     missing = [name for name in files if not Path(name).exists()]
     if not missing:
@@ -248,6 +243,15 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
             _create(name, text)
         echo(f"Wrote {name}." if name in missing else f"Kept the existing {name}.")
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
+
+
+def _system_file(client: str | None, ports: str, *, is_service: bool, is_application: bool) -> str:
+    """Returns the text of system.py: the settings of a client program if one is named, or else a Python template."""
+    if not client:
+        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports)
+    program = f"{'service' if is_service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
+    operations = APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS
+    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations)
 
 
 def _overrides(path: str, named: tuple[str, ...]) -> list[str]:
@@ -283,7 +287,9 @@ def _role_entries(topology: Topology) -> list[str]:
 
 
 def _is_service(client: str, compose: str, overrides: list[str]) -> bool:
-    """Returns False for a command. Raises BadInput if it is neither. A path need not have been built yet."""
+    """Returns True if `client` names a service, and False if it is a command. Raises BadInput if it is neither.
+
+    A program that is given as a path need not exist, because the user may not have built it yet."""
     services = list(resolve(compose, ALL_PROFILES, overrides)[0]["services"])
     if client in services:
         return True
@@ -301,8 +307,8 @@ def _ports_line(project: Project, topology: Topology) -> str:
     if not ports:
         return "()  # fill in, for example (8500,)"
     # A port that is only a guess is left out, because once it is written down, no other port is tried.
-    has_others = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
-    if any(node.connection_guessed for node in topology) or (has_others and not project.selected):
+    has_other_ports = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
+    if any(node.connection_guessed for node in topology) or (has_other_ports and not project.selected):
         return f"()  # {ports} is tried first, and then the services' other ports"
     return str(ports)
 

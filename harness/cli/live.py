@@ -63,7 +63,7 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
         options = reopen_options(experiment, options)
     elif experiment:
         options = override(load_file(experiment), options)
-    options |= {"steered": True}
+    options |= {"steered": True}  # the stored key of --interactive
     plan, notice = dispatch.prepare_plan(options)
     if notice:
         echo(notice, err=True)
@@ -81,14 +81,14 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
 
 def _watch(folder: Path, session: BackgroundRun | None = None) -> NoReturn:
     """Follows a run and exits with its exit code. `session` is set if this process started the run."""
-    failed: list[str] = []
+    failed: list[str] = []  # `_without_screen` adds the commands that fail
     end = _on_screen(folder, session) if _has_terminal() else _without_screen(folder, session, failed)
     if end is not None:
         echo(end.get("summary") or end["text"])
         if failed and end["verdict"] != Verdict.INVALID:
             raise BadInput(f"The run did not follow its script: {plural(len(failed), 'command')} failed. {failed[0]}")
         raise click.exceptions.Exit(EXIT_CODES[Verdict(end["verdict"])])
-    if session is not None and (code := session.wait()) >= 0:
+    if session is not None and (code := session.wait()) >= 0:  # a negative code means that a signal killed the run
         echo(session.error(), err=True)
         raise click.exceptions.Exit(code)
     raise CannotRun(

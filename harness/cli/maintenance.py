@@ -46,9 +46,9 @@ def clean(force: bool, images: bool, inventory: str | None) -> None:
 
     With --inventory, remove what they left on those hosts, and nothing on this machine.
     """
-    backends = [
-        backend for backend in installed_backends() if ("inventory" in backend.accepts) == (inventory is not None)
-    ]
+    # With --inventory, only the backends that take an inventory are cleaned, and without it, only the others.
+    has_inventory = inventory is not None
+    backends = [backend for backend in installed_backends() if ("inventory" in backend.accepts) == has_inventory]
     lines, errors = [], []
     for backend in backends:
         cleaned = backend.clean(force=force, images=images, inventory=inventory)

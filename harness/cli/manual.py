@@ -120,31 +120,37 @@ def _interface(target: Any) -> str:
 
     Unlike pydoc, this keeps the docstrings of attributes."""
     source = textwrap.dedent(inspect.getsource(target))
-    own = "\n".join(_public_lines(ast.parse(source).body, source.splitlines())).strip()
+    defined_here = "\n".join(_public_lines(ast.parse(source).body, source.splitlines())).strip()
     exported = [getattr(target, name) for name in getattr(target, "__all__", ())]
     definitions = [each for each in exported if inspect.isclass(each) or inspect.isfunction(each)]
-    return "\n\n".join([own, *(_interface(each) for each in definitions if each.__module__ != target.__name__)])
+    reexported = [each for each in definitions if each.__module__ != target.__name__]
+    return "\n\n".join([defined_here, *map(_interface, reexported)])
 
 
 def _public_lines(body: list[ast.stmt], lines: list[str]) -> Iterator[str]:
-    shown = True  # whether the previous statement was: a string documents it
+    """Yields the lines of the public definitions and assignments. A docstring is shown if what it documents is."""
+    shown = True
     for node in body:
         if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef):
-            if shown := not node.name.startswith("_") or node.name in ("__init__", "__call__"):
+            shown = not node.name.startswith("_") or node.name in ("__init__", "__call__")
+            if shown:
                 yield ""
                 yield from _definition_lines(node, lines)
             continue
+        is_docstring = isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)
         if isinstance(node, ast.Assign | ast.AnnAssign):
             shown = not lines[node.lineno - 1].lstrip().startswith("_")
-        elif not (isinstance(node, ast.Expr) and isinstance(node.value, ast.Constant)):
+        elif not is_docstring:
             shown = False
         if shown:
             yield from lines[node.lineno - 1 : node.end_lineno]
 
 
 def _definition_lines(node: ast.FunctionDef | ast.AsyncFunctionDef | ast.ClassDef, lines: list[str]) -> list[str]:
+    """Returns the header of a definition, followed by a class's public members or a function's docstring."""
     first = node.body[0]
-    if not lines[first.lineno - 1][: first.col_offset].isspace():  # as in `def close(self) -> None: ...`
+    body_has_own_line = lines[first.lineno - 1][: first.col_offset].isspace()
+    if not body_has_own_line:  # as in `def close(self) -> None: ...`
         return lines[_first_line(node) : node.end_lineno]
     header = lines[_first_line(node) : _first_line(first)]
     if isinstance(node, ast.ClassDef):

@@ -1,4 +1,7 @@
-"""The `raftstorm nightly` command."""
+"""The `raftstorm nightly` command.
+
+A *night* is one execution of the test matrix. The *canary* is a run with a deliberate bug, which must be found.
+"""
 
 from __future__ import annotations
 
@@ -101,18 +104,17 @@ def nightly(
     if merge is not None:
         if resume or cells or budget or jobs or workers or seed is not None or part != Shard():
             raise BadInput("--merge runs nothing, so it can only be combined with --results and --json.")
-        _report(*_merge(results, night, merge), interrupted=False, as_json=as_json)
+        _report(*_merge(results, night, merge), interrupted=False, as_json=as_json)  # exits
     if part.of > 1 and seed is None and not resume:
         echo("warning: without a common --seed, the shards of this night cannot be merged", err=True)
     if resume:
         _check_resume_options(seed, cells)
     budget_s = _parse_budget(budget)
     cluster = connect_workers(workers)
-    store, config = (
-        _resume(results, night, part, cluster)
-        if resume
-        else _start(results, night, part, cells, budget_s, seed, cluster)
-    )
+    if resume:
+        store, config = _resume(results, night, part, cluster)
+    else:
+        store, config = _start(results, night, part, cells=cells, budget_s=budget_s, seed=seed, cluster=cluster)
     settings = config.settings
     planned = plan_runs(config.cells, store.manifest.seed, store.manifest.shard, store.runs)
     try:
@@ -147,6 +149,7 @@ def _report(
     interrupted: bool,
     as_json: bool,
 ) -> NoReturn:
+    """Writes the outputs, prints the summary, runs the notification command, and exits with the night's code."""
     settings, summary = config.settings, _finish(store, config, result, planned)
     echo(summary, err=as_json)
     verdict = nightly_verdict(result, settings.expected)
@@ -205,6 +208,7 @@ def _resume(results: Path, path: str, shard: Shard, cluster: DaskCluster | None)
 
 
 def _earlier_cells(results: Path, path: str) -> list[str]:
+    """Returns the names of the cells in the stored nights of this configuration, those of the newest first."""
     nights = reversed(read_results(result_folders(results, path)))
     return [*dict.fromkeys(run.cell for night in nights for run in night.runs)]
 
@@ -236,8 +240,9 @@ def _finish(store: NightlyStore, config: NightlyConfig, result: NightlyResult, p
     remove_older_records(store.folder)
     remove_expired(folders, config.settings.keep)
     sources = {run.source for run in planned if run.source}
+    repositories = [*sorted(sources), Path()]  # the summary counts the commits in these
     try:
-        return write_outputs(result, folders, config.settings.expected, [*sorted(sources), Path()])
+        return write_outputs(result, folders, config.settings.expected, repositories)
     except StoreError as error:
         return f"{format_counts(store.entries)}\n{error}"
 

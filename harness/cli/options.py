@@ -20,7 +20,7 @@ Command = Callable[..., Any]
 
 
 class Duration(click.ParamType):  # type: ignore[type-arg]  # not generic in click 8.1
-    """A duration such as 10s or 2m. Its value, like a number without a unit, counts units of `unit_s` seconds."""
+    """A duration such as 10s or 2m, converted to units of `unit_s` seconds. A bare number is in those units already."""
 
     name = "duration"
 

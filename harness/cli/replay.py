@@ -20,8 +20,9 @@ from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.results.storage.store import DEFAULT_ROOT
 
 _OWN_OPTIONS: Final = {"name", "results", "keep"}
+"""These belong to the new run, and are never taken from the recording."""
 _OVERRIDES: Final = OPTIONS.keys() - {*_OWN_OPTIONS, "runs", "steered", "unattended", "opens"}
-"""Hidden from --help, since their defaults do not apply here."""
+"""These replace a recorded option. They are hidden from --help, because their usual defaults do not apply here."""
 
 
 @click.command(cls=RunCommand)

@@ -23,6 +23,7 @@ USUAL_OPTIONS: Final = (
     *("compose", "system", "param", "workload", "nemesis", "schedule"),
     *("time-limit", "rate", "seed", "runs", "name", "json"),
 )
+_WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
 
 @click.command(cls=RunCommand, usual=USUAL_OPTIONS)
@@ -61,7 +62,8 @@ def execute_runs(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list
     if requested > 1:
         echo(_series_table(verdicts, requested), err=as_json)
     verdict = Verdict(combined["verdict"])
-    return verdicts, combined, EXIT_INTERRUPTED if aborted and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
+    exit_code = EXIT_INTERRUPTED if aborted and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
+    return verdicts, combined, exit_code
 
 
 def _execute_series(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], bool]:
@@ -90,7 +92,7 @@ def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, An
     If the series is incomplete, a valid verdict becomes unknown."""
     if requested == 1:
         return verdicts[0]
-    worst_first = sorted(verdicts, key=lambda outcome: _ORDER.index(Verdict(outcome["verdict"])))
+    worst_first = sorted(verdicts, key=lambda outcome: _WORST_FIRST.index(Verdict(outcome["verdict"])))
     missing = [Verdict.UNKNOWN] if len(verdicts) < requested else []
     return worst_first[0] | {
         "verdict": merge([*(Verdict(outcome["verdict"]) for outcome in verdicts), *missing]).value,
@@ -100,9 +102,6 @@ def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, An
         ],
         "runs_asked": requested,
     }
-
-
-_ORDER: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 
 
 def _series_table(verdicts: Sequence[dict[str, Any]], requested: int) -> str:

@@ -62,19 +62,21 @@ def runs(text: tuple[str, ...], results: Path, as_json: bool, **filters: Any) ->
 
     With TEXT, list only runs that contain all of its words in an anomaly, their name or a comment.
     """
-    wanted = Filters(text=" ".join(f'"{words}"' if " " in words else words for words in text), **filters)
+    terms = [f'"{term}"' if " " in term else term for term in text]  # an argument of several words is a phrase
+    wanted = Filters(text=" ".join(terms), **filters)
+    is_filtered = wanted != Filters()
     rows = [describe(_with_progress(entry, results)) for entry in _find_runs(results, wanted)]
     if as_json:
         echo_json(rows)
         return
-    searches = sorted({path.parent.parent for path in results.parent.glob("explore/*/runs/*/verdict.json")})
+    search_folders = sorted({path.parent.parent for path in results.parent.glob("explore/*/runs/*/verdict.json")})
     if rows:
         echo(_table(rows))
-    elif wanted == Filters() and not searches:
-        echo(f"There are no runs in {results} yet. `raftstorm run` starts one.")
-    elif wanted != Filters():
+    elif is_filtered:
         echo(f"No run in {results} matches the filters.")
-    for folder in searches[-MAX_SEARCHES:]:
+    elif not search_folders:
+        echo(f"There are no runs in {results} yet. `raftstorm run` starts one.")
+    for folder in search_folders[-MAX_SEARCHES:]:
         found = [_with_progress(entry, folder) for entry in _find_runs(folder, wanted)]
         if found:
             echo(f"\nThe search {folder.parent.name} has kept these runs in {folder}:")
@@ -88,7 +90,7 @@ def _table(rows: Iterable[Mapping[str, Any]]) -> str:
 def _find_runs(results: Path, filters: Filters) -> list[Entry]:
     try:
         return _query(Index(results), filters)
-    except StoreError:
+    except StoreError:  # the stored index is unusable, so build one in memory
         return _query(Index(results, kept=False), filters)
 
 

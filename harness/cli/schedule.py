@@ -64,8 +64,9 @@ def schedule(
         locations = shlex.quote(",".join(experiment.plugin))
         raise BadInput(f"This run used plug-ins that are imported only if you name them: add --plugin {locations}.")
     begins_ns, ends_ns = main_phase(stored, history, experiment.time_limit)
-    if (late_ns := fault_period(stored, history, experiment)[1]) > ends_ns:
-        ends_ns = late_ns
+    _, faults_end_ns = fault_period(stored, history, experiment)
+    if faults_end_ns > ends_ns:  # a random fault began after the time limit, so the replay needs a longer one
+        ends_ns = faults_end_ns
         experiment = msgspec.structs.replace(experiment, time_limit=ceil((ends_ns - begins_ns) / 1e6) / 1000)
     metadata = parse_metadata(stored)
     if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:

@@ -87,7 +87,8 @@ class Session(ABC):
             progress.echo(f"search with first seed {self.store.settings.first_seed}, in {self.store.folder}")
             self._explore(progress, max_runs)
             self.seconds = round(progress.now_s(), 3)
-            if progress.interrupted() and progress.time_left_s() > 0 and explorer.session_runs != max_runs:
+            reached_a_limit = progress.time_left_s() <= 0 or explorer.session_runs == max_runs
+            if progress.interrupted() and not reached_a_limit:
                 self.interrupted = {
                     "seconds": self.seconds,
                     "of_seconds": budget_s,
@@ -114,9 +115,13 @@ class Session(ABC):
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
         if self.explorer.journal_error:
             yield f"stopped early: {self.explorer.journal_error}"
-        if done := self.interrupted:
-            units = [unit for unit in ("seconds", "runs") if done[f"of_{unit}"] is not None]
-            yield "interrupted: " + " and ".join(f"{done[unit]:.0f} of {done[f'of_{unit}']:g} {unit}" for unit in units)
+        if self.interrupted:
+            parts = []
+            for unit in ("seconds", "runs"):
+                done, limit = self.interrupted[unit], self.interrupted[f"of_{unit}"]
+                if limit is not None:
+                    parts.append(f"{done:.0f} of {limit:g} {unit}")
+            yield f"interrupted: {' and '.join(parts)}"
         flags = self._repeated_flags()
         if run := self._to_shrink():
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(run), *flags])}"
@@ -143,7 +148,7 @@ class Session(ABC):
             yield self._with_example_of_unknown(totals.describe_unknown())
 
     def _repeated_flags(self) -> list[str]:
-        """Returns the flags that further commands need. None takes code or hosts from a stored file."""
+        """Returns the flags that name code or hosts. The suggested commands repeat them, and need not trust a file."""
         options = explicit_options(self.store.settings.options)
         return [word for name, value in options.items() for word in (f"--{name}", value)]
 
@@ -152,6 +157,7 @@ class Session(ABC):
         return bug_entries(self.store, totals.failures, totals.runs, save=True)
 
     def _with_example_of_unknown(self, text: str) -> str:
+        """Adds the path of an inconclusive run to `text`. Only a search of real nodes stores such runs."""
         return text
 
     def _expected(self) -> Iterator[ExpectedCount]:
@@ -230,13 +236,15 @@ class SimulatedSession(Session):
             yield f"    {entry.command(self.store) or self._run_command(first)}"
 
     def _to_shrink(self) -> Path | None:
-        # A run without faults may have no operations.
+        # A failing run without faults may have had no operations either, and `shrink` refuses such a run.
         return self._first_stored(outcome for outcome in self.explorer.totals.failures if outcome.faults)
 
     def _store_failure(self, trial: Trial, outcome: Outcome, progress: BatchProgress) -> None:
         progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
         try:
-            if store_simulation(create_plan(trial.experiment), self.store.run_path(outcome)) != outcome.digest:
+            # The trial ran in memory, so storing it means simulating it again.
+            digest = store_simulation(create_plan(trial.experiment), self.store.run_path(outcome))
+            if digest != outcome.digest:
                 progress.echo(
                     f"warning: seed {outcome.seed} behaved differently when repeated; it is not deterministic"
                 )
@@ -249,6 +257,7 @@ class SimulatedSession(Session):
         return [
             f"{totals.virtual_s / 3600:.2f} virtual hours",
             plural(len(totals.states), "distinct state"),
+            # A window is a step of a protocol, such as an election, in which a trigger can interrupt a node.
             f"{len(FOCUSES.keys() & totals.windows)} of {len(FOCUSES)} window interruptions",
             plural(totals.faults.total(), "fault") + (f" ({kinds})" if kinds else ""),
         ]
@@ -301,7 +310,7 @@ class RealSession(Session):
                 if self.explorer.has_its_result:
                     trials.stop()
         except (CannotRun, StoreError) as error:
-            if not self.explorer.totals.runs:
+            if not self.explorer.totals.runs:  # once there are results, they are reported before the error
                 raise
             self.explorer.journal_error = str(error)
 
@@ -356,12 +365,15 @@ class RealSession(Session):
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]
 
     def _to_shrink(self) -> Path | None:
-        """Returns a run of the worst bug that has no schedule. `shrink` keeps the failure that a run names first."""
+        """Returns a run of the worst bug that has no schedule.
+
+        The bug must be that run's first failure, because `shrink` preserves only the first."""
         for entry in self._entries():
             if entry.schedule:
                 continue
             runs = [each for each in self.explorer.totals.failures if each.seed in entry.seeds]
-            if path := self._first_stored(each for each in runs if each.groups[0].includes(entry.group.primary)):
+            with_bug_first = [run for run in runs if run.groups[0].includes(entry.group.primary)]
+            if path := self._first_stored(with_bug_first):
                 return path
         return None
 
@@ -370,6 +382,6 @@ class RealSession(Session):
 
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
-        avoided = sorted({label for each in self.explorer.totals.real if each.reach for label in each.reach.avoided})
+        avoided = sorted({label for run in self.explorer.totals.real if run.reach for label in run.reach.avoided})
         facts = {"tested": self.tested, "reached": reached, "avoided": avoided, "warnings": self._warnings()}
         return super().to_json() | facts

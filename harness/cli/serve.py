@@ -12,6 +12,7 @@ from raftstorm.harness.cli.output import echo
 from raftstorm.harness.errors import CannotRun
 
 PROGRESS_THRESHOLD: Final = 200
+"""Indexing prints its progress if it has more runs than this to read."""
 
 
 @click.command()
@@ -54,7 +55,10 @@ def serve(host: str, port: int, names: tuple[str, ...], token: str | None, resul
         raise CannotRun(f"{results} does not exist: start a run first, or pass another directory with --results.")
     with listen(host, port) as listening:
         with Index(results, nightly=nights) as index:  # the first indexing is slow
-            index.update(
-                lambda done, of: echo(f"reading run {done:,} of {of:,}", err=True) if of > PROGRESS_THRESHOLD else None
-            )
+            index.update(_report_indexing)
         serve_pages(listening, store, host=host, names=names, token=token, echo=echo)
+
+
+def _report_indexing(done: int, total: int) -> None:
+    if total > PROGRESS_THRESHOLD:
+        echo(f"reading run {done:,} of {total:,}", err=True)

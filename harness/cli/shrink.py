@@ -94,8 +94,9 @@ def shrink(
     require_positive(minutes=minutes, jobs=jobs)
     source = find(results, run)
     stored = source.run()
-    if stored.get("options") and stored.get("simulation") is None:
-        main_failure(source)  # refuse a run without a failure before asking for its options
+    is_real_run = stored.get("options") and stored.get("simulation") is None
+    if is_real_run:
+        main_failure(source)  # raises for a run without a failure, before `load_plan` asks the user for its options
     plan = load_plan(source, given_options({**flags, "node_command": node_command}))
     shrink_run = shrink_simulated if plan.backend.simulated else shrink_real
     shrink_run(source, plan, results, name, minutes, as_json, jobs)
@@ -131,7 +132,7 @@ def shrink_simulated(
             _exit_not_reproduced(source, why, shrinker.caveat, as_json)
         folder = create(results, name or _default_name(source, results))
         verdict = _store(scenario, source, folder)
-    _report_simulated(source, folder, verdict, original, shrinker, scenario, as_json)
+    _report_simulated(source, folder, verdict, original=original, shrinker=shrinker, scenario=scenario, as_json=as_json)
 
 
 def _exit_not_reproduced(source: RunFolder, why: str, caveat: str | None, as_json: bool) -> NoReturn:
@@ -215,7 +216,7 @@ def shrink_real(
     before = Schedule(script, round(recording.length_s, 1), recording.final_restart)
     experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
     options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
-    template = RealTrial(experiment, options, 0, {}, Script())
+    template = RealTrial(experiment, options, number=0, choices={}, script=Script())
     folder = create(results, name or _default_name(source, results))
     if experiment.inventory or replay.backend.has_fixed_addresses:  # there is room for one cluster
         jobs = 1
@@ -229,13 +230,14 @@ def shrink_real(
         shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, target, progress)
         if shrunk := shrinker.shrink():
             progress.begin("storing")
-            for path in shrunk.example.path.iterdir():
+            for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
                 path.replace(folder.path / path.name)
             keep_as_test(folder, shrunk.example, shrunk.rate, shrinker.caveat)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
     if shrunk is None:
         if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
-            if not any((folder.path / TRIALS).glob("*/nodes/*")):  # any logs are kept, since they may say why
+            has_logs = any((folder.path / TRIALS).glob("*/nodes/*"))
+            if not has_logs:  # logs are kept, because they may say why the trials could not run
                 folder.discard()
             raise CannotRun(shrinker.errors[-1])
         folder.discard()
@@ -243,7 +245,7 @@ def shrink_real(
     shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
     echo("\n".join(_real_summary(before, shrunk, shrinker, folder)), err=as_json)
     if as_json:
-        echo_json(_real_json(source, before, shrunk, shrinker, folder, verdict))
+        echo_json(_real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict))
 
 
 def _real_summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> Iterator[str]:

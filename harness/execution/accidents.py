@@ -1,4 +1,7 @@
-"""Tells the failures of the harness's own processes and containers from those of the system under test."""
+"""Detects *accidents*: failures of the harness's own helper processes and containers, such as a node's faulty disk.
+
+They must not be blamed on the system under test.
+"""
 
 from __future__ import annotations
 
@@ -18,9 +21,10 @@ from raftstorm.harness.shell.disk_faults import STATUS, describe_unsupported_cal
 from raftstorm.harness.shell.execution import FaultError
 
 INTERVAL_NS: Final = 10_000_000_000
-"""A check starts a program on every node, and makes several requests to the engine."""
+"""The time between checks. Each starts a program on every node, and makes several requests to the container engine."""
 HUNG_AFTER_S: Final = 25.0
-"""It is below the timeout of a request to the disk, which would not tell a hang from a broken connection."""
+"""A disk process that takes longer to respond has hung. The request's own timeout is longer, and its error would not
+distinguish a hang from a broken connection."""
 _NOT_SUPPORTED: Final = re.compile(r"not supported|unsupported|ENOTSUP|EOPNOTSUPP", re.IGNORECASE)
 
 
@@ -32,6 +36,7 @@ class AccidentDetector:
         self._now = now
         self._faulty_disks = faulty_disks
         self._intact_ns = now()
+        """The last time at which all helpers are known to have worked."""
         self.accident: Accident | None = None
 
     async def poll(self) -> None:
@@ -54,13 +59,14 @@ class AccidentDetector:
         self._intact_ns = began_ns
 
     async def _probe(self, node: Node) -> HelperFailed | None:
-        """A command that fails at once proves nothing here, since a fault may have caused that."""
+        """Returns the failure of a node's helpers, if any. A failed command is ignored, since a fault can cause one."""
         with suppress(ControlError, FaultError):
             if self._faulty_disks:
                 try:
                     await asyncio.wait_for(request_disk(node, STATUS), HUNG_AFTER_S)
                 except TimeoutError:
-                    with suppress(ControlError):  # or else everything that touches the disk would wait for a timeout
+                    # Unless the hung process is killed, everything that touches the disk waits for a timeout.
+                    with suppress(ControlError):
                         await node.control.run("node-disk kill")
                     message = f"raftstorm's disk process on {node.name} did not respond within {HUNG_AFTER_S:g} s."
                     return HelperFailed(message, disk_of=node.name)

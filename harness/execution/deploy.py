@@ -1,6 +1,9 @@
 """Starts a cluster on a real backend, and installs and starts the system on every node.
 
 The cluster is always torn down afterwards, unless `--keep` is given.
+
+The compose backend may have to *guess* which services are nodes, and which ports clients use. The first start checks
+those guesses (guesses.py). If it raises `WrongGuess`, the cluster is started once more with a corrected plan.
 """
 
 from __future__ import annotations
@@ -47,6 +50,7 @@ class Deployment:
     folder: RunFolder | None = None
     """Where to keep the logs if the cluster fails to start."""
     correction: WrongGuess | None = None
+    """Set if the first start was abandoned, and the plan corrected."""
 
     async def build(self, phase: str, build: Callable[[Callable[[str], None]], Any]) -> Any:
         """Prepares images in a thread. Cancelling aborts it at its next line of output, so the process can exit."""
@@ -87,12 +91,13 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     plan = deployment.plan
     for reason, kinds in skipped_faults(plan).items():
         deployment.display.echo(f"without {' and '.join(kinds)} faults: {reason}")
-    upgrades = plan.experiment.steered or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
-    if plan.experiment.upgrade_to is not None and not upgrades:
+    is_interactive = plan.experiment.steered
+    may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
+    if plan.experiment.upgrade_to is not None and not may_upgrade:
         deployment.display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
     first_start = FirstStart(system, plan.topology.client_nodes)
     probes = ClientProbes(system)
-    probe = None if deployment.correction else probes.probe
+    probe = None if deployment.correction else probes.probe  # only the first start checks the guesses
     cluster = await plan.backend.create(replace(_cluster_spec(deployment, first_start), probe=probe))
     try:
         async with excusing_unsupported_calls(lambda: cluster.nodes if plan.faulty_disks else ()):
@@ -110,19 +115,23 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
                     raise
             yield cluster
     finally:
-        if isinstance(system, RunsClientProgram):
-            await system.stop_program()
-            for problem in system.take_program_problems():
-                deployment.display.echo(f"warning: {problem}")
-        if plan.experiment.keep and cluster.nodes:
-            cluster.detach()
-            _report_kept(cluster, deployment.display)
-        else:
-            with deployment.phase("cluster down"):
-                try:
-                    await cluster.down()
-                except CannotRun as error:  # what the run has recorded can still be checked
-                    deployment.display.echo(f"warning: {error}")
+        await _tear_down(deployment, system, cluster, keep=plan.experiment.keep)
+
+
+async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *, keep: bool) -> None:
+    if isinstance(system, RunsClientProgram):
+        await system.stop_program()
+        for problem in system.take_program_problems():
+            deployment.display.echo(f"warning: {problem}")
+    if keep and cluster.nodes:
+        cluster.detach()
+        _report_kept(cluster, deployment.display)
+    else:
+        with deployment.phase("cluster down"):
+            try:
+                await cluster.down()
+            except CannotRun as error:  # what the run has recorded can still be checked
+                deployment.display.echo(f"warning: {error}")
 
 
 async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) -> None:
@@ -199,7 +208,7 @@ class FirstStart:
             await self._system.setup_cluster(clients)
             self._set_up.set()
         await self._set_up.wait()
-        if pid is not None and pid == await node_pid(self._system, node):
+        if pid is not None and pid == await node_pid(self._system, node):  # the server may have exited in the meantime
             await run_after_start(self._system, node, pid)
 
     async def finish(self, nodes: Sequence[Node]) -> None:

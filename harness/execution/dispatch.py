@@ -74,7 +74,7 @@ def _unused_attributes(plan: Plan) -> Iterator[str]:
     client = getattr(plan.system, "client", None)
     needed = {protocol for workload in plan.workloads for protocol in getattr(workload, "needs", ())}
     users = dict(ATTRIBUTE_USERS)
-    if convergent_mode(plan) is None:
+    if convergent_mode(plan) is None:  # otherwise the final reads of every workload use this timeout
         users["convergence_timeout_s"] = (session.Queues,)
     for name, protocols in users.items():
         default = getattr(Traits(), name)
@@ -89,7 +89,8 @@ def create_run(plan: Plan, number: int = 0) -> tuple[Plan, RunFolder]:
     if experiment.name is None and (root / name).exists():  # a replay can reuse a seed within one second
         name = next(f"{name}-{suffix}" for suffix in count(2) if not (root / f"{name}-{suffix}").exists())
     if experiment.name is None and not experiment.keep:
-        # A run in another directory may get the same name. A kept cluster must be easy to find by it.
+        # A run in another directory may get the same name, so the cluster's name has a random suffix. A cluster that
+        # is kept has none, so that the user can find it by the run's name.
         plan = replace(plan, cluster_name=f"{name}-{secrets.token_hex(2)}")
     return replace(plan, experiment=experiment), create(root, name)
 
@@ -118,7 +119,9 @@ def execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display)
 
 
 def _execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> tuple[dict[str, Any], bool]:
-    if plan.backend.simulated and (not plan.experiment.steered or plan.commands is not None):
+    # An interactive run ("steered") needs a control socket, unless it replays recorded commands.
+    awaits_commands = plan.experiment.steered and plan.commands is None
+    if plan.backend.simulated and not awaits_commands:
         with node_loader.use_node_source(plan.experiment):
             return _simulate_and_check(plan, folder, progress, display)
     with ControlServer(folder.path) as control:
@@ -160,7 +163,7 @@ def _simulate_and_check(
         folder.discard()
         early = error.simulated.interrupted
         verdict = verdict_in_memory(error.simulated) | {"not_kept": encodable(str(error))}
-        return _unless_lost(verdict), early is not None
+        return _unknown_if_not_stored(verdict), early is not None
     return _check(folder, progress, display), interrupted
 
 
@@ -197,13 +200,15 @@ def record_simulation(plan: Plan, folder: RunFolder, tick: Tick = lambda phase, 
     else:
         from raftstorm.harness.simulation.record import record
 
-        stop_ns = min((stop.at_ns for stop in plan.commands or ()), default=inf)  # its only possible command
+        # The only command that a run can have recorded without being interactive is "stop".
+        stop_ns = min((stop.at_ns for stop in plan.commands or ()), default=inf)
         record(plan, folder, tick=lambda phase, now_ns: tick(phase, now_ns) or now_ns >= stop_ns)
 
 
 def _describe_progress(phase: str, now_s: float, time_limit_s: float) -> str:
-    of = f" of {time_limit_s:.0f}" if phase == "main" else ""
-    return f"{phase_label(phase)}: {min(now_s, time_limit_s) if of else now_s:.0f}{of} virtual seconds"
+    if phase == "main":
+        return f"{phase_label(phase)}: {min(now_s, time_limit_s):.0f} of {time_limit_s:.0f} virtual seconds"
+    return f"{phase_label(phase)}: {now_s:.0f} virtual seconds"
 
 
 def _check(
@@ -216,10 +221,10 @@ def _check(
     progress.begin("checking")
     display.refresh()
     with abort_on_signal(), refresh_in_background(progress, display):
-        return _unless_lost(check_run(folder, run=run))
+        return _unknown_if_not_stored(check_run(folder, run=run))
 
 
-def _unless_lost(verdict: dict[str, Any]) -> dict[str, Any]:
+def _unknown_if_not_stored(verdict: dict[str, Any]) -> dict[str, Any]:
     """Makes a new run that could not be stored unknown, unless it has failed. A pass needs evidence."""
     if not verdict.get("not_kept") or verdict["verdict"] != Verdict.VALID:
         return verdict
@@ -236,22 +241,22 @@ async def _interruptible(runner: Runner | VirtualSession, display: Display) -> N
     loop = asyncio.get_running_loop()
     task = asyncio.ensure_future(runner.record())
 
-    def first() -> None:
+    def on_first_signal() -> None:
         if not runner.recording:
             task.cancel()
             return
         display.echo("stopping: healing faults and checking the history so far (interrupt again to abort)")
         for number in catchable_signals():
-            loop.add_signal_handler(number, second)
+            loop.add_signal_handler(number, on_second_signal)
         runner.stop()
 
-    def second() -> None:
+    def on_second_signal() -> None:
         for number in catchable_signals():
             loop.remove_signal_handler(number)
         task.cancel()
 
     for number in catchable_signals():
-        loop.add_signal_handler(number, first)
+        loop.add_signal_handler(number, on_first_signal)
     try:
         await task
     except asyncio.CancelledError:

@@ -85,6 +85,7 @@ class ExitWatcher:
         self._downtimes: list[Downtime] = []
         """The periods in which a fault may keep a server down."""
         self._reported: list[ServerExit] = []
+        """The exits that have been reported as crashes."""
         self._quoted: set[tuple[str, str]] = set()
         """Each node and error that `describe` has quoted."""
         self._failed_restarts: set[tuple[str, int | None]] = set()
@@ -111,9 +112,10 @@ class ExitWatcher:
         return any(name in period.targets and period.end is None for period in self._downtimes)
 
     def _faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str] | None:
-        """Returns the nodes whose faults explain an exit, or None. While the cluster starts, none needs a fault.
+        """Returns the node's dependencies whose faults explain its exit, or None if the exit is unexplained.
 
-        A service may notice a broken connection only when it next uses it, so a recent fault counts too."""
+        During start-up an exit needs no explanation, so the list may be empty. A service may notice a broken connection
+        only when it next uses it, so a recent fault counts too."""
         since_ns = exited.earliest - RECENT_NS
         disturbed: set[str] = set()
         for fault in fault_intervals(self._nemesis, FaultInterval):
@@ -131,10 +133,10 @@ class ExitWatcher:
         A server may notice a disk error or a dead child late. Or it may respond after a restart, and then exit."""
         if self._is_failed_restart(exited):
             return True
-        delayed = [each for each in self._downtimes if Effect.IMPAIRS_DISK in each.effects or each.kills_child]
+        noticed_late = [each for each in self._downtimes if Effect.IMPAIRS_DISK in each.effects or each.kills_child]
         return any(
             period.healing is not None and period.covers(exited) and exited.started <= period.healing
-            for period in delayed
+            for period in noticed_late
         )
 
     def _is_failed_restart(self, exited: ServerExit) -> bool:
@@ -173,7 +175,7 @@ class ExitWatcher:
             watching.cancel()
             await asyncio.wait([working, watching])
             await self._watchdog.stop()
-        for task in (watching, working):
+        for task in (watching, working):  # raises their errors, that of `on_crash` first
             if not task.cancelled():
                 task.result()
         return working.result()
@@ -237,6 +239,7 @@ class ExitWatcher:
         await gather(self._world, {server.node.name: server.inspect() for server in servers}, name="exits")
 
     def _is_due(self, server: _Server) -> bool:
+        """Returns whether it is time to inspect a server again."""
         name = server.node.name
         if any(name in period.targets and period.end is None and period.healing is None for period in self._downtimes):
             return False  # the fault explains every exit, and a command might compete for the node's scarce memory
@@ -246,6 +249,8 @@ class ExitWatcher:
 
 
 class _Server:
+    """Reads the exit records of one node, and keeps track of whether its server is running."""
+
     def __init__(
         self,
         world: RealWorld,
@@ -282,7 +287,7 @@ class _Server:
         records = await read_exits(self.node, self._world.now, skip=self._records or 0)
         is_first = self._records is None
         self._records = (self._records or 0) + len(records)
-        if is_first:  # a server may have needed several attempts to start
+        if is_first:  # exits from before the first inspection were attempts to start, and only a final one counts
             records = [] if running else records[-1:]
         for exited in records:
             self.exits.append(self._classify(exited))

@@ -37,9 +37,10 @@ async def collect_logs(cluster: Cluster, system: System, folder: RunFolder) -> l
     for name, output in outputs.items():
         # Checkers read only node.log, so a supporting service's errors are never blamed on the system.
         _save(folder.node_folder(name) / (LOG if name in nodes else "service.log"), output)
-    downloads = (
-        _download(node, None if node.server or node.name in outputs else system, folder) for node in cluster.nodes
-    )
+    downloads = []
+    for node in cluster.nodes:
+        backend_has_log = node.server or node.name in outputs
+        downloads.append(_download(node, None if backend_has_log else system, folder))
     return [path for paths in await asyncio.gather(*downloads) for path in paths]
 
 
@@ -52,8 +53,11 @@ async def collect_log_times(cluster: Cluster, base_ns: int) -> dict[str, list[tu
     for name, output in logs.items():
         last_ns = None
         for number, line in enumerate(output.decode(errors="replace").split("\n"), 1):
-            stamp, _, text = line.partition(" ")
-            if find_timestamp(text) is not None or (written := find_timestamp(stamp)) is None:
+            stamp, _, text = line.partition(" ")  # the backend puts its own timestamp before the service's text
+            if find_timestamp(text) is not None:
+                continue
+            written = find_timestamp(stamp)
+            if written is None:
                 continue
             if last_ns is None or written.time >= last_ns + DISORDER_NS:
                 last_ns = written.time
@@ -68,14 +72,15 @@ def logs_notice(folder: RunFolder) -> str | None:
 
 
 async def _download(node: Node, system: System | None, folder: RunFolder) -> list[str]:
-    """`system` is None for a node whose log comes from the backend."""
+    """Downloads a node's files, and returns their paths in the run. `system` is None if the backend has its log."""
     files = {} if system is None else dict(system.log_files(node))
     expected = [LOG] if system is None else []
     try:
         files |= await list_outputs(node)
     except RaftstormError as error:
         log.warning("%s", error)
-        expected.append("assertions-1.jsonl")  # an assertion may have failed, so the run must not pass
+        # An assertion may have failed unseen. A file that is expected but missing keeps the run from passing.
+        expected.append("assertions-1.jsonl")
     for name, path in files.items():
         try:
             _save(folder.node_folder(node.name) / name, await node.control.read_file(path))
@@ -116,13 +121,13 @@ def capture_client_log(directory: Path) -> AbstractContextManager[None]:
     handler.addFilter(_from_client)
     if logging.lastResort is not None:
         logging.lastResort.addFilter(_from_foreground)
-    if threading.excepthook is threading.__excepthook__:  # it stays, because such threads may outlive the run
+    if threading.excepthook is threading.__excepthook__:  # never restored, because client threads may outlive the run
         threading.excepthook = _log_thread_error
     return _attached(logging.root, handler)
 
 
 def _log_thread_error(failure: threading.ExceptHookArgs) -> None:
-    """Faults can end the background threads of a client library, one per connection, each with a traceback."""
+    """Logs a thread's error instead of printing it. Faults can end a client library's thread for every connection."""
     logging.getLogger("threading").error("%s ended", failure.thread, exc_info=failure.exc_value)
 
 

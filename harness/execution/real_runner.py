@@ -4,7 +4,9 @@
 
 An error before the first operation is raised: the run was not possible. A later harness error is stored as `trouble` in
 run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early. Its second crash
-ends the run, and `crash_loop` then names the node, because that `trouble` is no harness error.
+ends the run. That is stored as `trouble` too, with the node in `crash_loop` to show that the harness was not at fault.
+
+*Steering* is the control of a run with `raftstorm do`. The option `steered` is --interactive.
 """
 
 from __future__ import annotations
@@ -74,6 +76,7 @@ log = logging.getLogger("raftstorm")
 INTERRUPT_GRACE_S: Final = 5.0
 """How long a run that is interrupted after its main phase may take to finish by itself."""
 CONNECTION_SAMPLES_S: Final = (0.5, 4.0, 15.0)
+"""The pause before each look at the nodes' open connections."""
 
 
 class Runner:
@@ -159,12 +162,12 @@ class Runner:
 
     def _save_run(self, **fields: Any) -> None:
         """Updates run.json. Only the first write raises StoreError: a full disk must not abort the run later."""
-        began = bool(self.run)
+        is_first_write = not self.run
         self.run |= fields
         try:
             self._folder.save_run(self.run)
         except StoreError as error:
-            if not began:
+            if is_first_write:
                 raise
             log.error("%s", error)
 
@@ -283,8 +286,8 @@ class Runner:
     ) -> None:
         """Runs the clients and the faults. Harness errors in this phase are recorded instead of raised."""
         capabilities = environment.capabilities
-        shapes = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
-        manual_faults = restrict_variants(kinds_for(capabilities), shapes)
+        variants = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
+        manual_faults = restrict_variants(kinds_for(capabilities), variants)
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
         self._save_run(recovery=msgspec.to_builtins(self._coordinator.recovery_terms))
         if self._coordinator.steering is not None:
@@ -332,29 +335,30 @@ class Runner:
             for task in background:
                 task.cancel()
             self._save_run(scheduling_delay=msgspec.to_builtins(delay))
-            self._save_run(steps=msgspec.to_builtins([*self._coordinator.steps.values()]))
-            if self._coordinator.stopped_after_s is not None:
-                self._experiment = msgspec.structs.replace(
-                    self._experiment, time_limit=self._coordinator.stopped_after_s
-                )
-                self._save_run(options=self._experiment.stored_options())
-            if self._coordinator.manual_requests:
-                self._save_run(manual_faults=self._coordinator.manual_requests)
-            if self._coordinator.states is not None:
-                self._save_run(states=msgspec.to_builtins(self._coordinator.states))
-            if self._coordinator.interrupted is not None:
-                self._save_run(interrupted=msgspec.to_builtins(self._coordinator.interrupted))
+            self._save_results_of(self._coordinator)
+
+    def _save_results_of(self, coordinator: Coordinator) -> None:
+        self._save_run(steps=msgspec.to_builtins([*coordinator.steps.values()]))
+        if coordinator.stopped_after_s is not None:
+            self._experiment = msgspec.structs.replace(self._experiment, time_limit=coordinator.stopped_after_s)
+            self._save_run(options=self._experiment.stored_options())
+        if coordinator.manual_requests:
+            self._save_run(manual_faults=coordinator.manual_requests)
+        if coordinator.states is not None:
+            self._save_run(states=msgspec.to_builtins(coordinator.states))
+        if coordinator.interrupted is not None:
+            self._save_run(interrupted=msgspec.to_builtins(coordinator.interrupted))
 
     async def _watch_connections(self, world: RealWorld, cluster: Cluster) -> None:
-        """Records which role connects to which. The compose file does not show an address that is in the code."""
+        """Records which role connects to which, since a compose file misses the addresses in a service's own code."""
         roles = {node.name: node.role for node in self._plan.topology}
-        at_address = {peer_host_and_port(node)[0]: roles[node.name] for node in cluster.nodes}
+        role_at_address = {peer_host_and_port(node)[0]: roles[node.name] for node in cluster.nodes}
         connections: set[tuple[str, str]] = set()
         for pause_s in CONNECTION_SAMPLES_S:
             await world.sleep(pause_s)
             for node in cluster.nodes:
                 with suppress(ControlError):
-                    called = {at_address.get(host) for host, _ in (await read_sockets(node)).established}
+                    called = {role_at_address.get(host) for host, _ in (await read_sockets(node)).established}
                     connections.update((roles[node.name], role) for role in called if role and role != roles[node.name])
             self._save_run(connections=sorted(connections))
 
@@ -374,9 +378,11 @@ class Runner:
     async def _count_failures(self, cluster: Cluster, node: Node, nemesis: Sequence[Event]) -> int:
         """Returns how many anomalies the system's log checker finds on a node, and will still find after the run."""
         checker = next((each for each in self._system.checkers() if each.name == NodeLogs.name), None)
-        lenient = isinstance(checker, NodeLogs) and not checker.strict
-        if checker is None or (lenient and any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)):
-            return 0  # a later power failure would excuse them
+        if checker is None:
+            return 0
+        is_lenient = isinstance(checker, NodeLogs) and not checker.strict
+        if is_lenient and any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA):
+            return 0  # a later power failure may yet excuse what the log has now
         if (output := await self._read_log(cluster, node.name)) is None:
             return 0
         recording = Recording(History(nemesis), logs={node.name: output})
@@ -458,4 +464,6 @@ def _describe_leader(monitor: Monitor) -> str:
     if len(leaders := leadership.leaders()) > 1:
         return " and ".join(leaders)
     leader = monitor.leader()
-    return "none seen" if leader is None else f"{leader.id} in term {leader.term}".removesuffix(" in term 0")
+    if leader is None:
+        return "none seen"
+    return f"{leader.id}" if leader.term == 0 else f"{leader.id} in term {leader.term}"

@@ -57,12 +57,14 @@ class ControlClient:
         Events that arrive meanwhile go to `on_event`, or else are kept for `events`."""
         self._request_id += 1
         line = encode_request(self._request_id, words)
-        self._socket.settimeout(None if list(words[:1]) == ["wait"] else RESPONSE_TIMEOUT_S)
+        is_wait = list(words[:1]) == ["wait"]
+        self._socket.settimeout(None if is_wait else RESPONSE_TIMEOUT_S)
+        handle_event = on_event or self._events.append
         try:
             self._socket.sendall(line)
             while (message := self._receive()).get("id") != self._request_id:
                 if "event" in message:  # otherwise a late response to an abandoned request
-                    (on_event or self._events.append)(message)
+                    handle_event(message)
         except TimeoutError as error:
             raise CannotRun(f"The run {self._folder.name} did not respond within {RESPONSE_TIMEOUT_S:g} s.") from error
         except OSError as error:
@@ -87,7 +89,7 @@ class ControlClient:
     def has_buffered_input(self) -> bool:
         """True if messages are already buffered, which `select` would not report."""
         self._socket.settimeout(0)
-        with suppress(OSError):  # reading on will raise it again
+        with suppress(OSError):  # the next real read will raise the same error
             return bool(self._events or self._lines.peek(1))
         return False
 

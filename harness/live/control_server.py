@@ -109,7 +109,8 @@ class ControlServer:
         """Sends an event to all subscribers. Events other than status updates are also kept for future subscribers."""
         if event["event"] in FAILURE_LABELS and len(self._failures) < MAX_FAILURES:
             self._failures.append(event)
-        self._loop.call_soon_threadsafe(self._broadcast, _encode(event), event["event"] != "status")
+        keep = event["event"] != "status"
+        self._loop.call_soon_threadsafe(self._broadcast, _encode(event), keep)
 
     # Called on the server's thread.
 
@@ -121,7 +122,7 @@ class ControlServer:
                 listener.bind(f"{path}.new")
                 os.chmod(f"{path}.new", 0o600)
                 listener.listen()
-                os.rename(f"{path}.new", path)  # clients remove a socket that is not listening as stale
+                os.rename(f"{path}.new", path)  # only now, because clients delete a socket that does not listen
         except OSError:
             listener.close()
             raise
@@ -244,16 +245,13 @@ async def _close_connection(writer: asyncio.StreamWriter) -> None:
         writer.transport.abort()
 
 
-# Detects that a live run has been abandoned by its control clients.
-
-
 async def wait_until_idle(server: ControlServer, timeout_s: float) -> None:
-    """Returns once no client has been connected for `timeout_s`."""
-    opened_s = time.monotonic()
+    """Returns once no client has been connected for `timeout_s`, which means that the run has been abandoned."""
+    first_client_deadline_s = time.monotonic() + max(timeout_s, FIRST_CLIENT_TIMEOUT_S)
     while True:
-        first_s = opened_s + max(timeout_s, FIRST_CLIENT_TIMEOUT_S)
-        if not server.client_count and time.monotonic() > (
-            first_s if server.last_activity_s is None else server.last_activity_s + timeout_s
-        ):
-            return
+        if not server.client_count:
+            last_activity_s = server.last_activity_s
+            deadline_s = first_client_deadline_s if last_activity_s is None else last_activity_s + timeout_s
+            if time.monotonic() > deadline_s:
+                return
         await asyncio.sleep(POLL_S)

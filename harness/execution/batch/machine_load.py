@@ -61,8 +61,8 @@ class CpuMeter:
 def affordable_jobs(use: CpuUse, running: float, cap: int | None = None, *, searching: bool = False) -> int:
     """Returns how many runs a machine should execute at once, given its `use` while it executed `running` of them.
 
-    That may be an average. The result is at least one. It at most doubles, because the next runs may be heavier. A
-    search may grow faster, because its first run is among its heaviest."""
+    `running` may be an average. The result is at least one, and at most twice `running`, because the next runs may be
+    heavier. A search may grow fourfold, because its first run is among its heaviest."""
     cpus_per_run = max(use.busy / running, MIN_CPUS_PER_RUN)
     if searching:
         # This ignores the load average, because that also counts the servers that wait for a slow disk.
@@ -73,7 +73,7 @@ def affordable_jobs(use: CpuUse, running: float, cap: int | None = None, *, sear
         spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
     max_growth = 4 if searching else 2
     jobs = floor(min(running + spare_cpus / cpus_per_run, max_growth * running))
-    return max(1, min(jobs, cap or jobs))
+    return max(1, min(jobs, cap) if cap else jobs)
 
 
 class RunThroughput(NamedTuple):
@@ -96,9 +96,10 @@ def productive_jobs(affordable: int, runs: Iterable[RunThroughput]) -> int:
     measured = [clusters for clusters in seconds if clusters <= affordable and seconds[clusters] >= MIN_MEASURED_S]
     if not measured:
         return affordable
+    # Each run counts only its own episodes, so the machine's rate is that of one run times the number of clusters.
     rates = {clusters: clusters * episodes[clusters] / seconds[clusters] for clusters in measured}
-    best = max(rates, key=rates.__getitem__)
-    return best if rates[best] > CLEARLY_MORE * rates[max(measured)] else affordable
+    fastest, largest = max(rates, key=rates.__getitem__), max(measured)
+    return fastest if rates[fastest] > CLEARLY_MORE * rates[largest] else affordable
 
 
 def _busy_cpu_s() -> float | None:

@@ -51,7 +51,7 @@ class BatchProgress(Progress):
 
 @contextmanager
 def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 0.0) -> Iterator[BatchProgress]:
-    """Displays a batch on stderr and catch the first Ctrl-C. `used_s` is the time spent before it was resumed."""
+    """Displays a batch on stderr and catches the first Ctrl-C. `used_s` is the time spent before it was resumed."""
     started_s = time.monotonic() - used_s
     progress = BatchProgress(
         phase=phase,

@@ -101,7 +101,7 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
 
 def _variants_to_try(kinds: Iterable[FaultKind]) -> Iterator[tuple[FaultKind, str, str]]:
     """Yields a variant for each kind and role: the first that hits a single node or link, if there is one."""
-    for kind in filterfalse(is_triggered, kinds):  # a trigger's actions are among the kinds
+    for kind in filterfalse(is_triggered, kinds):  # a trigger only performs other kinds of fault, which are tried
         for role, variants in groupby(kind.variants, key=lambda name: name.partition(IN_ROLE)[2]):
             yield kind, role, min(variants, key=lambda name: not has_single_target(name))
 
@@ -154,7 +154,8 @@ class _Diagnosis:
         return Check(item, ok and recovered, found, "see the servers' logs, or leave this fault out")
 
     def _unavailable_faults(self) -> Iterator[Check]:
-        limitations = find_limitations(self.plan.experiment, self.plan.backend)  # the images are here by now
+        # The plan's limitations were found before the images were pulled, so some of them may no longer apply.
+        limitations = find_limitations(self.plan.experiment, self.plan.backend)
         for name in plugins.names("fault"):
             needs = plugins.load("fault", name).needs
             if needs in limitations:
@@ -196,6 +197,7 @@ class _Diagnosis:
         return Check(item, False, found, hint)
 
     async def _try_fault(self, kind: FaultKind, variant: str) -> tuple[bool | None, str]:
+        """Injects and heals a fault. Returns whether that worked, or None if it had no target, and a description."""
         try:
             injection = kind.plan(variant, self._view(), self.world.random(kind.name))
             try:
@@ -251,9 +253,11 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     if monitor.leadership.several_leaders:
         return Check(FAILOVER, None, "not measured: without groups, its successor could be any of the other leaders")
     fault: Injection = PARTITION.from_schedule({"groups": [[old]]}, view) if capabilities.network else Kill((old,))
-    action, began_ns = "isolated" if capabilities.network else "killed", world.now()
+    action = "isolated" if capabilities.network else "killed"
+    began_ns = world.now()
     try:
-        if not (begun := await fault.begin(FAILOVER, capabilities)).effective:
+        begun = await fault.begin(FAILOVER, capabilities)
+        if not begun.effective:
             return Check(FAILOVER, None, f"not measured: {old} could not be {action}: {begun.reason}")
         deadline_ns = began_ns + FAILOVER_TIMEOUT_S * 1e9
         while not _has_successor(monitor, view, followers):

@@ -153,21 +153,21 @@ async def _try_samples(world: World, system: System, node: Node, workload: Any) 
 
 
 def _check_samples(events: list[Event], system: System, workload: Any) -> Iterator[Check]:
-    own = plugins.contributed(system, "checker")
-    checkers = replace(workload, minimum={}).checkers(WorkloadOptions())
+    user_checkers = plugins.contributed(system, "checker")
+    checkers = replace(workload, minimum={}).checkers(WorkloadOptions())  # a few samples need no minimum counts
     recording = Recording(decode(b"".join(map(encode, events))))  # as a run stores it
-    for result in run_checkers([*checkers, *own], recording, Budget, lambda: 0.0):
+    for result in run_checkers([*checkers, *user_checkers], recording, Budget, lambda: 0.0):
         if result.verdict is not Verdict.VALID:
             found = result.anomalies[0].text if result.anomalies else result.reason or ""
             yield Check(result.checker, False, found, "one client on a healthy cluster must satisfy the checks")
         elif warnings := result.details.get("warnings"):
             yield Check(result.checker, None, " ".join(warnings))
-        elif result.algorithm or result.checker in [each.name for each in own]:
+        elif result.algorithm or result.checker in [checker.name for checker in user_checkers]:
             yield Check(result.checker, True, "accepts these results")
 
 
 async def _run_script(world: World, system: System, client: Any, script: list[Step]) -> AsyncIterator[Check]:
-    value = None
+    value = None  # the result of the latest call, which the next step may take as its TOKEN
     for step in script:
         if step.method in traits(system).omitted_operations:
             yield Check(step.method, None, "not implemented; workloads can run without it")
@@ -185,7 +185,8 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
                 value = response.value if response.matched else REFUSED
             except Exception as error:
                 # Where a rejection is expected, any definite failure counts as one.
-                if not isinstance(error, Definite if step.expected == REFUSED else Refused):
+                rejection = Definite if step.expected == REFUSED else Refused
+                if not isinstance(error, rejection):
                     yield Check(item, False, describe_failure(error), MUST_SUCCEED)
                     return
                 value = REFUSED
@@ -219,7 +220,9 @@ def _keywords(method: str, system: System) -> list[dict[str, Any]]:
 def _matches(value: Any, expected: Any) -> bool:
     if expected == TOKEN:
         return isinstance(value, int)
-    return bool(value != REFUSED if expected == ANY else value == expected)
+    if expected == ANY:
+        return bool(value != REFUSED)
+    return bool(value == expected)
 
 
 def _show(value: Any) -> str:

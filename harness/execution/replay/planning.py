@@ -2,6 +2,8 @@
 
 A simulated run is determined by its options, seed, schedule and interactive commands. A real run is not, so the faults
 in its history become a schedule. So do those of a simulated run that is replayed on real nodes.
+
+The option "steered" is the stored key of --interactive, and a *session* is a run with that option.
 """
 
 from __future__ import annotations
@@ -97,7 +99,8 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
 def _without_removed(options: Mapping[str, Any], recorded: Experiment) -> dict[str, Any]:
     """Leaves out the recorded options that the user has removed with "none", as in `--bug none`."""
     removable = {"bug", *explicit_options(msgspec.to_builtins(recorded))}
-    return {name: value for name, value in options.items() if value != NONE or name not in removable}
+    removed = {name for name in removable if options.get(name) == NONE}
+    return {name: value for name, value in options.items() if name not in removed}
 
 
 def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
@@ -127,9 +130,10 @@ def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
 def _prepare(
     options: Mapping[str, Any], overrides: Mapping[str, Any], commands: tuple[RecordedCommand, ...] | None
 ) -> tuple[Plan, str]:
-    # The options are validated as if the run were not interactive, because a replayed session does allow --runs.
+    # An interactive run refuses --runs, but its replay does not. So the options are validated as if it were ordinary.
     steered = options.get("steered", False)
     plan, notice = prepare_plan({**options, "steered": False})
+    # The recorded schedule was loaded from a temporary file, so the new run refers to its own copy instead.
     schedule = overrides.get("schedule", plan.experiment.schedule and SCHEDULE)
     experiment = msgspec.structs.replace(plan.experiment, steered=steered, schedule=schedule)
     return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
@@ -194,7 +198,9 @@ def _recorded_timeline(
     stored = Script() if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
     had_only_scripted_faults = not _is_interactive(run) and not metadata.manual_faults
     if experiment.schedule is not None and had_only_scripted_faults:
-        return _as_far_as_played(stored, history, length_s) if stored.has_conditions else (stored, length_s)
+        if stored.has_conditions:
+            return _as_far_as_played(stored, history, length_s)
+        return stored, length_s
     scripted = [timed.command for timed in stored.commands() if isinstance(timed.command, Begin)]
     script = script_from_history(
         history,
@@ -211,6 +217,7 @@ def _as_far_as_played(script: Script, history: History, length_s: float) -> tupl
     """Returns the faults that a schedule with conditions got to, and a time limit that lets a slower machine finish."""
     requested = {event.fault for event in history.nemesis}
     ordered = sorted(script.faults, key=lambda fault: fault.at_s)
+    # The history calls a schedule's faults f1, f2 and so on, in the order in which they begin.
     faults = tuple(fault for number, fault in enumerate(ordered, start=1) if f"f{number}" in requested)
     if not any(fault.has_conditions for fault in faults):
         return replace(script, faults=faults), length_s

@@ -95,8 +95,9 @@ def _discover_machines(client: Any, scheduler: str) -> Mapping[str, Machine]:
             raise CannotRun(f"Worker {address} cannot run raftstorm: {response}.")
         if response.fingerprint != source_fingerprint():
             raise CannotRun(f"Worker {address} has a different build of raftstorm: install the same one.")
-        known = machines.get(_host(address), Machine(0, response.backends))
-        machines[_host(address)] = Machine(known.threads + threads.get(address, 1), known.backends & response.backends)
+        host = _host(address)
+        so_far = machines.get(host, Machine(0, response.backends))  # a machine may have several workers
+        machines[host] = Machine(so_far.threads + threads.get(address, 1), so_far.backends & response.backends)
     if not machines:
         raise CannotRun(f"The Dask scheduler at {scheduler} has no workers: start some with `dask worker`.")
     return machines
@@ -165,7 +166,7 @@ class DaskCluster:
             return self._projects[key]
 
     def _send(self, function: Callable[[T], R], request: Request[T]) -> Response[R]:
-        """Submits a request until it has a response, again whenever its machine or the connection is lost."""
+        """Submits a request and returns its response. If the machine or the connection is lost, it submits again."""
         while True:
             with self._reserve_host(request.task.experiment.cluster) as host:
                 future = self._submit(host, function, request)
@@ -221,6 +222,7 @@ class DaskCluster:
         return True
 
     def _is_offline(self, host: str) -> bool:
+        """Returns whether a host has had no workers for too long. It first polls the scheduler, if a poll is due."""
         now_s = time.monotonic()
         if now_s - self._last_poll_s > POLL_INTERVAL_S:
             self._last_poll_s = now_s
