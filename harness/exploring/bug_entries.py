@@ -3,6 +3,8 @@
 bugs.py groups the failures into bugs. This module turns each bug into a `BugEntry`, which has all that a user is shown:
 its symptoms, its schedule, the runs that reproduce it, and the `--expected` patterns that pass over it. The terminal,
 the search's page, `--json`, a night's summary and `serve` all format these entries, so they cannot disagree.
+
+A schedule's *recipe* says in words what it does, as in "isolate the leader, 40 times". bugs.py defines the other terms.
 """
 
 from __future__ import annotations
@@ -171,7 +173,9 @@ def _file_in(run: Path | None, name: str) -> str | None:
 
 
 def _command(run: Path) -> str:
-    """Returns the command that repeats a run. For a reduced run, release 0.7.0 stored one instead of a reproducer."""
+    """Returns the command that repeats a run.
+
+    Release 0.7.0 wrote no reproducer file for a reduced run, so such a run's command comes from its run.json."""
     is_reduced = run.parent.parent.name == "reduced"
     if is_reduced and not (run / REPRODUCER).exists():
         with suppress(StoreError):
@@ -188,7 +192,9 @@ class _StoredList(msgspec.Struct):
 def bug_entries(
     store: SearchStore, outcomes: Sequence[Outcome], runs: int = 0, *, save: bool = False
 ) -> list[BugEntry]:
-    """Returns a search's list of bugs. If `outcomes` has only the failures, `runs` counts all runs. Raises BadInput.
+    """Returns a search's list of bugs. Raises BadInput.
+
+    `runs` is the number of runs in the search. It is needed only if `outcomes` leaves out those that passed.
 
     The stored list is used if it is up to date. A search that is in progress, was killed or is from an earlier release
     has no such list, so it is made from the journals, and written if `save` is set."""
@@ -250,11 +256,11 @@ def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
     The journal has no causes, so the verdicts of the stored `runs` are preferred to it."""
     in_journal = [each.group.evidence[0] for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
     fallback = in_journal[0] if in_journal else ObservedFailure(replace(bug.failure, trigger=""), "")
-    keys = {fallback.failure.group_key}
+    group_keys = {fallback.failure.group_key}
     if bug.schedule:
-        keys.add(bug.schedule.failure.group_key)
+        group_keys.add(bug.schedule.failure.group_key)
     stored = [each for run in runs if run for each in _failures_of(run)]
-    in_verdicts = [each for each in stored if replace(each.failure, system="").group_key in keys]
+    in_verdicts = [each for each in stored if replace(each.failure, system="").group_key in group_keys]
     with_cause = [each for each in in_verdicts if each.cause]
     best = [*with_cause, *in_verdicts, fallback][0]
     return replace(best, failure=replace(bug.failure, system=""))
@@ -277,8 +283,8 @@ def _one_for_each_symptom(main: ObservedFailure, occurrences: Sequence[Occurrenc
 
 
 def _unsuccessful_trials(bug: Bug, reductions: Sequence[Reduction]) -> int:
-    own = [each for each in reductions if any(map(each.was_for, bug.occurrences))]
-    return sum(each.trials for each in own if each.schedule is None)
+    for_this_bug = [reduction for reduction in reductions if any(map(reduction.was_for, bug.occurrences))]
+    return sum(reduction.trials for reduction in for_this_bug if reduction.schedule is None)
 
 
 def _first_whose_schedule_shows(failure: Failure, bugs: Mapping[int, Bug]) -> int | None:

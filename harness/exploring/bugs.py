@@ -152,7 +152,7 @@ def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ())
             bugs.append(Bug({key}, [occurrence]))
         else:
             bug.occurrences.append(occurrence)
-    bugs.sort(key=lambda bug: min(bug.keys))  # this breaks the ties of the next sort
+    bugs.sort(key=lambda bug: min(bug.keys))  # the next sort is stable, so bugs that tie in it stay in this order
     return sorted(bugs, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes)))
 
 
@@ -177,6 +177,7 @@ def _reduced_bugs(reductions: Sequence[Reduction]) -> list[Bug]:
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
     """Returns a sort key that puts the bugs with a schedule before the others, and then the worst first."""
+    # A bug is exotic, and so less severe, if it needs a fault that seldom happens in production.
     is_exotic = bool(schedule and (schedule.needs_strict_power or schedule.needs_silent_drop))
     return schedule is None, severity(failure, failure.trigger, is_exotic=is_exotic)
 
@@ -219,7 +220,7 @@ class _Urgency(NamedTuple):
 
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
     """Returns the failures that may still get a schedule, in the order in which to reduce them."""
-    attempts: dict[Key, set[EpisodeOfRun]] = defaultdict(set)
+    attempts: dict[Key, set[EpisodeOfRun]] = defaultdict(set)  # the origins that have been reduced for each key
     for occurrence in occurrences_in(outcomes):
         if any(reduction.was_for(occurrence) for reduction in reductions):
             attempts[occurrence.key].add(occurrence.origin)

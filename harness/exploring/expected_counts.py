@@ -65,16 +65,18 @@ def _covered_failures(outcomes: Sequence[Outcome], pattern: str, system: str) ->
             of_run[key] = finding.text
         for key, text in of_run.items():
             texts.setdefault(key, []).append(text)
-    failures = [CoveredFailure(*key, runs=len(each), text=each[0]) for key, each in texts.items()]
+    failures = [CoveredFailure(*key, runs=len(run_texts), text=run_texts[0]) for key, run_texts in texts.items()]
     return sorted(failures, key=lambda failure: not failure.matched)
 
 
 def _covered_findings(outcome: Outcome, pattern: str) -> list[Finding]:
     """Returns the first symptom of each failure that a pattern has covered in a run."""
-    first_of_group = {each.group: each for each in reversed(outcome.expected)}
-    return [each for each in first_of_group.values() if each.expected == pattern]
+    # A group is one failure with all its symptoms. The groups are listed from the end of `outcome.expected`.
+    groups = dict.fromkeys(finding.group for finding in reversed(outcome.expected))
+    first_symptoms = [next(finding for finding in outcome.expected if finding.group == group) for group in groups]
+    return [finding for finding in first_symptoms if finding.expected == pattern]
 
 
 def _is_matched(finding: Finding, pattern: str, system: str) -> bool:
-    after = {circumstance for each in finding.after for circumstance in each}
+    after = {circumstance for circumstances in finding.after for circumstance in circumstances}
     return bool(matching_pattern(replace(finding.failure, system=system), finding.text, [pattern], after))

@@ -38,11 +38,13 @@ class SearchTotals:
     """The outcomes with an expected failure."""
     errors: list[Outcome] = field(default_factory=list)
     windows: Counter[str] = field(default_factory=Counter)
-    """The number of runs that reached each protocol window, and each interruption of one."""
+    """The number of simulated runs that reached each window, which is a step of a protocol such as an election, and
+    that interrupted a node in it."""
     counts: Counter[str] = field(default_factory=Counter)
     """The sum of the outcomes' `counts`."""
     undecided: list[Outcome] = field(default_factory=list)
-    """The unknown outcomes. One that only had too few operations or faults leaves once the search has had enough."""
+    """The outcomes with an unknown verdict. If a run only had too few operations or faults, it is removed from this
+    list once all runs together have had enough."""
     real: list[Outcome] = field(default_factory=list)
     """The outcomes of the runs that took place on real nodes."""
 
@@ -105,7 +107,7 @@ class SearchTotals:
 
     def describe_unknown(self) -> str:
         groups = sorted(self.reasons.values(), key=len, reverse=True)
-        reasons = [same[0] if len(groups) == 1 else f"{plural(len(same), 'run')}: {same[0]}" for same in groups]
+        reasons = [group[0] if len(groups) == 1 else f"{plural(len(group), 'run')}: {group[0]}" for group in groups]
         listed = f" ({'; '.join(reasons)})" if reasons else ""
         return f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked{listed}"
 
@@ -170,6 +172,7 @@ class Explorer:
 
     @property
     def has_its_result(self) -> bool:
+        """True once a run has failed, unless the search is to keep going."""
         return self._found and not self.keep_going
 
     def _should_stop(self, progress: BatchProgress) -> bool:
@@ -178,7 +181,7 @@ class Explorer:
     def _remaining_runs(self, finished: list[Outcome]) -> Iterator[tuple[int, int]]:
         """Returns the unused run numbers, each paired with an unused seed."""
         used_numbers = {outcome.number for outcome in finished}
-        used_seeds = {outcome.seed for outcome in finished if not outcome.fork}
+        used_seeds = {outcome.seed for outcome in finished if not outcome.fork}  # a fork borrows another run's seed
         numbers = (number for number in count() if number not in used_numbers)
         seeds = (seed for seed in count(self._store.settings.first_seed) if seed not in used_seeds)
         return zip(numbers, seeds, strict=True)

@@ -52,7 +52,7 @@ def totals_of(outcomes: Sequence[Outcome]) -> SearchTotals:
 def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
     """Returns a self-contained page. Links lead to `run_page` in a run's directory; None leaves them out."""
     outcomes = [*store.journal.read()]
-    totals, novelty = totals_of(outcomes), _novelty(outcomes)
+    totals, novelty = totals_of(outcomes), _novelty(outcomes)  # a chart shows the novelty of the runs as bars
     environment = Environment(
         loader=FileSystemLoader([Path(__file__).parent, Path(report.__file__).parent / "shared"]),
         bytecode_cache=TemplateCache(),

@@ -43,7 +43,7 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     learns: bool = False
     """Only true in searches stored by the first release, whose trials could be forks of other trials."""
     signatures: dict[str, str] | None = None
-    """They show that this user has named the code in `options` (run/stored_code.py)."""
+    """Proof that this user has named the code in `options`, so that resuming may load it (run/stored_code.py)."""
     version: str
     format: int = 0
 
@@ -58,7 +58,8 @@ class SearchStore:
     @property
     def origin(self) -> Origin:
         """Where the stored options come from. The time of a search is recorded only in its default name."""
-        return Origin(self.folder / SETTINGS_FILE, self.settings.signatures, f"{self.folder.name.partition('-')[0]}Z")
+        timestamp = self.folder.name.partition("-")[0]
+        return Origin(self.folder / SETTINGS_FILE, self.settings.signatures, f"{timestamp}Z")
 
     def run_name(self, outcome: Outcome) -> str:
         return f"runs/trial-{outcome.number}-seed-{outcome.seed}"

@@ -102,7 +102,8 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
         return None
     begins_ns = _main_start(simulated)
     failures = {finding.failure for finding in first_findings(results, simulated, history)}
-    failures = {failure for failure in failures if not failure.pattern} or failures
+    unexpected = {failure for failure in failures if not failure.pattern}
+    failures = unexpected or failures
     rules = {failure.rule for failure in failures}
     violations_ns = [finding.time for finding in simulated.findings if finding.rule in rules]
     return FailingRun(
@@ -123,7 +124,8 @@ def _cheapest_goal(simulated: Simulated, failures: Set[Failure]) -> Goal:
         return Goal(violations, early=True)
     if anomalies := frozenset(failure for failure in failures if failure.workload):
         return Goal(anomalies)
-    # A crash in a log, for example, needs no final check, although it makes one fail.
+    # If there are other failures too, such as a crash in a log, the violations may only be their consequence. An empty
+    # goal then has each candidate checked in full.
     return Goal(violations) if violations == failures else Goal()
 
 
@@ -186,10 +188,20 @@ class Shrinker:
         return scenario
 
     def _shrink_once(self, scenario: Scenario) -> Scenario:
-        scenario = self._shorten(self._thin_operations(self._skip_start(scenario)))
-        scenario = self._shorten(self._remove_faults(scenario))
-        scenario = self._remove_settings(self._simplify_triggers(self._skip_start(scenario)))
-        scenario = self._remove_operations(self._shorten(scenario))
+        steps = (
+            self._skip_start,
+            self._thin_operations,
+            self._shorten,
+            self._remove_faults,
+            self._shorten,
+            self._skip_start,
+            self._simplify_triggers,
+            self._remove_settings,
+            self._shorten,
+            self._remove_operations,
+        )
+        for step in steps:
+            scenario = step(scenario)
         if not self._needs_nodes:
             fewer = self._first_of("reducing nodes", scenario, list(_fewer_nodes(scenario)))
             self._needs_nodes = fewer is scenario
@@ -201,9 +213,9 @@ class Shrinker:
         return self._first_of("reducing time", scenario, [*_endings(scenario)])
 
     def _thin_operations(self, scenario: Scenario) -> Scenario:
-        """Cuts the load, which most of the time goes into. Many failures need some operations, but no specific ones."""
-        own = _operations_of({failure.workload for failure in self.goal.failures} - {""}, scenario)
-        scenario = self._first_of("reducing operations", scenario, [*own])
+        """Cuts the load, which takes most of the time to simulate. Many failures need no specific operations."""
+        failing_workloads = {failure.workload for failure in self.goal.failures if failure.workload}
+        scenario = self._first_of("reducing operations", scenario, [*_operations_of(failing_workloads, scenario)])
         return self._first_of("reducing operations", scenario, [*_thinned(scenario)])
 
     def _remove_faults(self, scenario: Scenario) -> Scenario:
@@ -301,6 +313,7 @@ def _fingerprint(experiment: Experiment, script: Script | None) -> bytes:
 
 
 def _timing_variants(scenario: Scenario, count: int, at_s: Sequence[float]) -> Iterator[Scenario]:
+    """Yields `count` copies whose network and disk timings are reseeded (--fork), at each of these times in turn."""
     for salt in range(1, count + 1):
         at = f"{at_s[salt % len(at_s)]:.6f}".rstrip("0").rstrip(".")
         yield scenario.with_fork(f"{at}:{salt}:{'+'.join(TIMING_STREAMS)}")
@@ -316,7 +329,7 @@ def _simpler_triggers(scenario: Scenario, position: int) -> Iterator[Scenario]:
 
 
 def _endings(scenario: Scenario) -> Iterator[Scenario]:
-    """Yields ever longer endings, each with several timings, because another node may lead them."""
+    """Yields ever longer ends of a scenario. Each gets several timings, since another node may be elected in it."""
     limit_s = scenario.experiment.time_limit
     for kept_s in takewhile(lambda kept_s: kept_s <= 0.75 * limit_s, KEPT_ENDS_S):
         ending = skip_start(scenario, round(limit_s - kept_s, 3))
@@ -359,6 +372,7 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
     names = node_names(scenario.experiment)
     if len(names) <= MIN_NODES:
         return
+    # Each kind of fault lists its targets under other keys, so look for the quoted name in the text of its details.
     faults_on = {name: sum(repr(name) in repr(fault.exact) for fault in scenario.script.faults) for name in names}
     for subset in sorted(combinations(names, MIN_NODES), key=lambda subset: -sum(faults_on[name] for name in subset)):
         fewer = restrict_to_nodes(scenario, subset)

@@ -127,7 +127,7 @@ def shortfalls(results: Sequence[Result]) -> dict[str, int]:
 
 def _counts(result: Result) -> Iterator[_Count]:
     details = result.details
-    if "by_f" in details:
+    if "by_f" in details:  # a workload's statistics, by the type of operation (an event's `f`)
         workload = result.checker.partition(":")[0]
         for f, needed in details.get("minimum", {}).items():
             yield _Count(f"{workload} {f}", details["by_f"].get(f, {}).get("ok", 0), needed)
@@ -167,7 +167,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     states: tuple[tuple[int, float], ...] = ()
     """The fingerprint of each cluster state, with the time in seconds at which it was first reached."""
     windows: dict[str, int] = {}
-    """How often each protocol window was entered (WINDOW) and interrupted (WINDOW:INTERRUPTION)."""
+    """How often a simulated node entered each window, which is a step of a protocol such as an election (key WINDOW),
+    and how often it was interrupted there (key WINDOW:INTERRUPTION)."""
     reach: Reach | None = None
     """The figures of a run on real nodes."""
 
@@ -229,7 +230,7 @@ def _simulate(trial: Trial, seed: int) -> Outcome:
     results = check_simulated(simulated, history)
     verdict, reasons = merge(result.verdict for result in results), unknown_reasons(results)
     findings = first_findings(results, simulated, history) if verdict is Verdict.INVALID else ()
-    if findings and all(finding.expected for finding in findings):
+    if findings and all(finding.expected for finding in findings):  # expected failures do not make a trial invalid
         if not any(phase["name"] == FINAL_READS for phase in simulated.phases):
             reasons = (ENDED_EARLY,)
         verdict = Verdict.UNKNOWN if reasons else Verdict.VALID

@@ -42,8 +42,8 @@ Labels = Mapping[str, int]
 def labels_of(episode: Episode, *, to_blame: bool = False) -> dict[str, int]:
     """Returns the labels of an episode.
 
-    With `to_blame`, it returns only those that a failure after the episode counts against. If the episode waits for
-    some moment, that is its trigger, and not the other faults that bring the moment about."""
+    With `to_blame`, it returns only those that a failure after the episode counts against. If the episode strikes at
+    some moment (its `aim`), only the trigger is blamed, and not the other faults that bring the moment about."""
     labels, faults = {episode.name: EXACT}, episode.faults
     if episode.aim:
         this_action, any_action = episode.aim
@@ -93,6 +93,7 @@ def _is_absence(kind: str) -> bool:
 
 
 def _avoided_labels(suspects: Iterable[Labels]) -> list[str]:
+    """Returns labels that cover all these episodes, by the rule in the module's docstring."""
     avoided: dict[str, Labels] = {}  # each avoided label, with all labels of the episode for which it was chosen
     counts: Counter[str] = Counter()
     for labels in suspects:
@@ -100,7 +101,8 @@ def _avoided_labels(suspects: Iterable[Labels]) -> list[str]:
             continue
         counts.update(labels.keys())
         shared = [label for label, level in labels.items() if level > EXACT and counts[label] >= level]
-        chosen = shared[0] if shared else next(iter(labels))
+        narrowest = next(iter(labels))
+        chosen = shared[0] if shared else narrowest
         # A wider label replaces those of the earlier episodes that it covers.
         avoided = {label: earlier for label, earlier in avoided.items() if chosen not in earlier}
         avoided[chosen] = labels

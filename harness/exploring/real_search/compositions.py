@@ -4,8 +4,9 @@
     moment   at once, or when that node reaches a crash point, logs a line or changes its role (items.py lists them)
     strike   an action, and whom it hits
 
-The simple compositions crash or stop one node, in a state in which the moment has been seen. They have several families
-and so most of the early time. All others need a coincidence, and have one family for each kind of moment.
+Every episode belongs to a *family*, and the families share a search's time equally (planner.py). A *simple* composition
+crashes or stops the watched node, in a state in which the moment has been seen. Those are spread over several families,
+and so get most of the early time. All others are *coincidences*, which have one family for each kind of moment.
 """
 
 from __future__ import annotations
@@ -46,11 +47,12 @@ MAX_WAIT_S: Final = 4.0
 SETTLE_S: Final = 1.0
 """A trigger at a routine event fires within this time, and a cluster without load comes to rest."""
 MAX_SKIPPED: Final = 2
+"""A trigger may let up to this many occurrences of its event pass before it fires."""
 REPLACEMENT_STRIKES: Final = 3
 """What a power failure loses is random, so an episode strikes this often where unsynced content replaces a file."""
 CALL_STRIKES: Final = 3
-"""The time between two calls is short, and on a busy machine a kill may come too late for it. Which request a
-server is storing is left to chance too."""
+"""An episode strikes this often between two calls, or within a request. On a busy machine a kill may miss the short
+time between the calls, and which request a server is storing is a matter of chance."""
 WRITES_AFTER_ERROR: Final = 3
 """A server gets the time for this many more writes, in which it builds on a failed one."""
 
@@ -67,6 +69,7 @@ class State(NamedTuple):
     """The node on which the moment is awaited, as in a trigger's `node`."""
     subject: str
     clause: str
+    """The subject and the clause are parts of the episode's name, such as "a node" and "as it restarts"."""
     situations: tuple[str, ...]
     """A moment can occur in this state if it has been seen in one of these."""
     setup: Callable[[RunContext], Setup]
@@ -76,7 +79,7 @@ class State(NamedTuple):
     role: str = ""
     """The role that the state is about, unless it is about the replicas."""
     makes_calls: bool = False
-    """The role is at work and calls others, so that a line of its log may come between two calls."""
+    """True if the role is running and calls others, so that a line of its log may come between two calls."""
 
 
 def _healthy(context: RunContext) -> Setup:
@@ -106,7 +109,7 @@ def _restarting(context: RunContext) -> Setup:
 
 
 def _restarting_in(role: str, context: RunContext) -> Setup:
-    node = context.rng.choice([name for name, own in context.space.roles.items() if own == role])
+    node = context.rng.choice([name for name, node_role in context.space.roles.items() if node_role == role])
     away = context.any_outage(node, ("kill", "power", "terminate"))
     return Setup([away], [Heal(away)])
 
@@ -153,7 +156,7 @@ class Action(NamedTuple):
     """The calls at which it is worth striking at the node that makes them."""
     victims: tuple[str, ...] = (NODE,)
     lasts: bool = False
-    """It needs an election behind the node's back. The others have done their harm at once."""
+    """True if the action must last until the other nodes have held an election. Other actions do their harm at once."""
 
 
 ACTIONS: Final = {
@@ -209,8 +212,8 @@ class Composition(NamedTuple):
     @property
     def family(self) -> str:
         if self.moment is None:
-            simple = {LEADER: FAILOVER, ALL: CRASH} if self.state is HEALTHY else {}
-            return simple.get(self.victim, AT_ONCE)
+            family_by_victim = {LEADER: FAILOVER, ALL: CRASH} if self.state is HEALTHY else {}
+            return family_by_victim.get(self.victim, AT_ONCE)
         if self.is_in_request:
             return FAILOVER_IN_REQUEST if self.victim == LEADER else ERROR_IN_REQUEST
         if self.moment.event in ROLE_CHANGES:
@@ -223,7 +226,7 @@ class Composition(NamedTuple):
         if not is_simple:
             return AT_CRASH_POINT
         if self.action in CALL_ACTIONS:
-            # An error in a call that needs no fault, on a node that has just returned, is a coincidence.
+            # A healthy cluster makes this call too, so failing it just as a node returns is a coincidence.
             is_coincidence = STEADY in self.moment.situations and self.state.watched == ABSENT
             return AT_CRASH_POINT if is_coincidence else "disk error at a crash point"
         is_at_risk = self.moment.point.unsynced and not self.moment.completes_a_rename
@@ -277,7 +280,7 @@ class Composition(NamedTuple):
         return Episode(self.family, self.name, steps, self.choices, self._aim())
 
     def _strike_requests(self, context: RunContext) -> list[Step]:
-        """Under a trickle, no other request competes with the one that is hit, and no compaction hides its traces."""
+        """Strikes several requests under a very low load, so that no other request or compaction hides the damage."""
         background = context.background
         can_slow_down = background.rate > TRICKLE_RATE
         if can_slow_down:
@@ -291,13 +294,13 @@ class Composition(NamedTuple):
         before, after = self.state.setup(context)
         if self.moment is None:
             fault, until = self._fault(context), self._until(context)
-            # A replica that is behind returns after the strike, and a node that was away before it.
+            # If the state is about an absent node, that node returns before the strike. Otherwise the strike is first.
             steps = [*after, fault, *until] if self.state.watched == ABSENT else [fault, *after, *until]
         else:
             fault = self._trigger(self.moment, context)
-            # An election, a start or a fault is over when the state's steps are. Only these situations go on.
-            lasts = STEADY in self.state.situations or CATCH_UP in self.state.situations
-            wait_s = min(context.timing.outage_s + 0.5, MAX_WAIT_S) if lasts else SETTLE_S
+            # An election, a start-up or a fault ends with the state's steps, so a long wait after them is in vain.
+            situation_continues = STEADY in self.state.situations or CATCH_UP in self.state.situations
+            wait_s = min(context.timing.outage_s + 0.5, MAX_WAIT_S) if situation_continues else SETTLE_S
             fired = Condition(fired=True, timeout_s=wait_s)
             steps = [fault, ARMING_S, *after, fired] if after else [fault, fired]
         return [*before, *self._with_load([*steps, Heal(fault)], context)]
@@ -330,6 +333,7 @@ class Composition(NamedTuple):
         return ISOLATE_LEADER if self.victim == LEADER else isolate(*context.followers)
 
     def _until(self, context: RunContext) -> Steps:
+        """Returns what to wait for before a fault that was injected at once is healed."""
         if self.victim == LEADER:
             return [context.timing.failed_over]
         return [context.timing.outage_s] if _action(self.action).lasts else []
@@ -346,7 +350,7 @@ class Composition(NamedTuple):
             if moment.point.unsynced and not is_only_chance:
                 # The later the sync, the more may depend on the unsynced change.
                 keys["skip"] = context.rng.randint(0, MAX_SKIPPED)
-        elif context.rng.random() < 0.5:
+        elif context.rng.random() < 0.5:  # a log line or a change of role; see DELAY_S
             keys["after"] = round(log_uniform(context.rng, *DELAY_S), 4)
         seconds = context.timing.outage_s if _action(self.action).lasts or self.victim == LEADER else BRIEF_S
         steps = [strike(event, self.action, seconds, **keys)]
@@ -358,6 +362,7 @@ class Composition(NamedTuple):
 
 
 def _predicate(moment: Moment) -> str:
+    """Returns the words that follow "when a node" in a name, such as "is elected"."""
     if moment is ANY_WRITE:
         return "stores a request"
     if moment.point is not None:
@@ -380,7 +385,7 @@ def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
 
 
 def _states(context: RunContext) -> Iterator[State]:
-    """A kind of fault that starts a task in a server, such as a compaction, is a state too."""
+    """Yields the states of the table, and one for each kind of fault, which may start a task such as a compaction."""
     table = (HEALTHY,) if context.is_application else STATES
     yield from (state for state in table if context.followers or not state.needs_leader)
     for kind in context.space.kinds:
@@ -407,9 +412,10 @@ def _can_occur(moment: Moment, state: State, context: RunContext) -> bool:
         return False
     if state.role:
         return moment.event not in ROLE_CHANGES and (state.role in moment.roles or not moment.roles)
-    if state is HEALTHY and context.space.roles and not context.followers:  # the replicas have the state of their role
+    if state is HEALTHY and context.space.roles and not context.followers:  # `_states_of_roles` covers these replicas
         return False
-    return state.watched == "any" or not moment.roles or not moment.roles.issubset(context.space.supporting_roles)
+    only_in_supporting_roles = bool(moment.roles) and moment.roles.issubset(context.space.supporting_roles)
+    return state.watched == "any" or not only_in_supporting_roles
 
 
 def compositions(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:

@@ -141,7 +141,7 @@ TWO_FAULTS: Final = "faults in several services"
 def connection_rows(context: RunContext, observed: Collection[tuple[str, str]]) -> Iterator[Row]:
     """Yields the episodes for a system's calls: those in its configuration, and those that runs have `observed`.
 
-    A cluster that is no application gets only the faults in AT_CALLS, and those have no priority."""
+    A cluster that is not an application gets only the faults in AT_CALLS, and gets them in the last stage."""
     calls = sorted({*context.space.dependencies, *observed})
     has_containers = context.space.plan.backend.provides_servers
     faults = (*AT_CALLS, *AT_CONNECTIONS) if context.is_application and has_containers else AT_CALLS

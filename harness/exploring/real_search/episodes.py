@@ -1,7 +1,8 @@
 """The table of the episodes that compositions.py cannot compose. schedule.py explains the steps of a row.
 
 A row is one experiment: what to do to whom, and when it is over. It is used if the search may inject all of its faults.
-The families share the time equally, so a new row takes time only from its own family.
+Each row belongs to a *family* of similar ones. The families share the time equally, so a new row takes time only from
+its own family.
 """
 
 from __future__ import annotations
@@ -67,7 +68,7 @@ class Background(NamedTuple):
 
     @property
     def name(self) -> str:
-        """It is empty for a saturated cluster on fast links."""
+        """Words such as "light load, latency". The name is empty for a saturated cluster on fast links."""
         load = "trickle" if self.max_rate <= TRICKLE_RATE else "light load"
         parts = {load: self.is_limited, "idle": self.is_idle, "latency": self.has_latency}
         return ", ".join(name for name, is_set in parts.items() if is_set)
@@ -87,7 +88,7 @@ class RunContext:
 
     @property
     def followers(self) -> list[str]:
-        """The roles of one group's followers. A system without a leader has none."""
+        """The names "follower-1" and so on, by which a fault targets followers. A system without a leader has none."""
         count = min(self.timing.followers, len(self.replicas) - 1)
         if count and self.space.resizable:  # the measured runs may have had fewer nodes
             count = len(self.replicas) - 1
@@ -104,7 +105,7 @@ class RunContext:
         return self.background.rate or self.space.plan.experiment.rate or UNLIMITED_RATE
 
     def with_background(self, background: Background) -> RunContext:
-        """Under a limited load, the episodes wait for fewer writes."""
+        """Returns this context with another background. Under a limited load, the episodes wait for fewer writes."""
         writes_per_s = min(self.timing.writes_per_s, WRITE_SHARE * background.rate if background.is_limited else inf)
         return replace(self, timing=replace(self.timing, writes_per_s=writes_per_s), background=background)
 
@@ -140,7 +141,7 @@ class Row(NamedTuple):
     steps: Callable[[RunContext], Steps]
     needs_leader: bool = True
     stage: int = LAST_STAGE
-    """Until it has been played, a row comes before all of a later stage (connections.py)."""
+    """Until it has been played once, a row comes before all rows of a later stage (connections.py)."""
 
     @property
     def choices(self) -> tuple[str, ...]:
@@ -154,6 +155,7 @@ class Row(NamedTuple):
 
 
 def exact(kind: str, **details: Any) -> Fault:
+    """Returns a fault that is given by the keys of a schedule file, rather than by the name of a variant."""
     return Fault(kind, details=details)
 
 
@@ -170,6 +172,7 @@ def trigger(*steps: dict[str, Any]) -> Fault:
 
 
 def strike(on: str, action: str, seconds: float = BRIEF_S, **keys: Any) -> dict[str, Any]:
+    """Returns one step of a trigger: at the event `on`, perform `action` for `seconds`."""
     return {"on": on, "do": action, "for": round(seconds, 3), **keys}
 
 
@@ -202,7 +205,7 @@ def _failover(context: RunContext, *faults: Fault) -> Steps:
 
 
 def _late_delivery(context: RunContext) -> Steps:
-    """The leader gives up on a connection and continues on another. It is gone soon after the old one delivers."""
+    """The leader gives up on a held connection and uses another. Once the held messages arrive, it is taken away."""
     hold = _hold_connection(context)
     return [
         hold,
@@ -347,7 +350,7 @@ def _with_failover(kind: str, context: RunContext) -> Steps:
 def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
     """Yields a row for each kind of fault in each role, and one more for each of the user's own kinds."""
     for name, kind in space.kinds.items():
-        if stage_of(kind):  # every run has these, in their order
+        if stage_of(kind):  # such as an upgrade, which the planner adds to every run
             continue
         family = "network fault" if effects_of_kind(kind) & NETWORK_EFFECTS else "node fault"
         if name in space.own_kinds:
@@ -364,7 +367,7 @@ def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
 
 
 def _failover_in_role(fault: Fault, context: RunContext) -> Steps:
-    """No run measures how long this takes, so it lasts until writes are served again."""
+    """No run measures the failover time of a role without clients, so the fault lasts until writes are served again."""
     return [fault, context.timing.outage_s, replace(context.timing.served, timeout_s=CALIBRATION_S[-1])]
 
 

@@ -105,7 +105,7 @@ def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
 def _unlisted_points(situations: Mapping[str, Counter[str]]) -> set[str]:
     """Returns the crash points with an unsynced change that do not meet the conditions in the module's docstring."""
     points = {event: point for event in situations if (point := crash_point_in(event)) and point.unsynced}
-    highest_count: Counter[Unsynced] = Counter()  # for each change, that of its most frequent point
+    highest_count: Counter[Unsynced] = Counter()  # for each change, the count of the most frequent point that has it
     for event, point in points.items():
         [change] = point.unsynced
         highest_count[change] = max(highest_count[change], situations[event].total())
@@ -159,7 +159,7 @@ def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: It
 
 
 def _needed_parameters(runs: Sequence[Observed]) -> dict[str, frozenset[str]]:
-    """Returns for each listed event the parameters that were changed in every run that saw it."""
+    """Returns for each listed event the parameters that it seems to need: those changed in every run that saw it."""
     needed: dict[str, frozenset[str]] = {}
     for run in runs:
         for seen in run.reach.events:

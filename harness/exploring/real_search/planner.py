@@ -1,5 +1,8 @@
 """Chooses the episodes of a run by one rule: the next comes from the family that has had the least time.
 
+A *family* is a set of similar episodes, and an *entry* is a row or a composition that yields one. An episode's
+*choices* identify its entry, such as by the state, the moment, the action and the victim of a composition.
+
 An experiment from which a system recovers slowly therefore becomes rare, and needs no weight of its own. Once all of
 a family has been played, its time counts double, then triple, so a long search moves on to what it has not tried.
 
@@ -70,7 +73,7 @@ class Planner:
         self._pairs: defaultdict[str, set[Choices]] = defaultdict(set)
         """The pairs of choices that each family has tried."""
         self._rounds: Counter[Choices] = Counter()
-        """The recent tries in this run's background."""
+        """How often each entry has been played recently, with the same background as in this run."""
         self._spent_s: defaultdict[str, float] = defaultdict(float)
         """The recent time of each family."""
         self._lengths_s: defaultdict[str, list[float]] = defaultdict(list)
@@ -119,12 +122,13 @@ class Planner:
         if not self._context.is_application:
             # A restart wipes out a wrong state in a server's memory, which needs time to show.
             episodes.sort(key=self._restarts_servers)
-        for position, staged in enumerate(self._staged_episodes()):
+        for position, staged in enumerate(self._staged_episodes()):  # they alternate with the other episodes
             episodes.insert(2 * position, staged)
         # Each episode but the first begins with the user's interval.
         return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
 
     def _next_episode(self, limit_s: float) -> Episode | None:
+        """Returns the episode to play next. On the way, it deletes the entries that this run cannot play."""
         context = self._context
         while usable := self.families:
             family = min(usable, key=lambda name: (self._first_stage(name), self._charged_s(name)))
@@ -175,7 +179,9 @@ class Planner:
 
 
 def _possible_connection_rows(context: RunContext, runs: Sequence[Observed]) -> list[Row]:
-    """Leaves out the rows that were played but never took effect: a worker may have no child processes."""
+    """Returns the rows of connections.py, without those of an early stage that were played but never took effect.
+
+    For example, a worker may have no child process to kill."""
     played = [episode for run in runs for episode in run.reach.episodes]
     futile = {each.name for each in played} - {each.name for each in played if each.complete}
     calls = {pair for run in runs for pair in run.reach.connections}

@@ -54,7 +54,8 @@ AFTERMATH_NS: Final = NS
 MOMENT_NS: Final = NS // 1000
 """Log lines that are closer together than this count as one event."""
 ROUTINE_FACTOR: Final = 4
-"""A node keeps only the latest times of a crash point. If it counted this many times more, the point is routine."""
+"""A node counts all occurrences of a crash point, but keeps only the times of the latest. If the count exceeds the
+number of those times by this factor, the point is routine work, and belongs to no particular situation."""
 MAX_LINES: Final = 20_000
 MAX_EVENTS: Final = 400
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
@@ -203,7 +204,7 @@ def _hits(
 
 
 def _places_hit(fault: Fault, roles: Mapping[str, str], connections: Collection[tuple[str, str]]) -> list[str]:
-    """Returns the connections that a fault on links has hit, or the roles that any other fault has."""
+    """Returns the connections that a fault on links has hit, or for any other fault, the roles of its targets."""
     places = []
     for source, target in links_of(fault):
         caller, called = roles.get(source, source), roles.get(target, target)
@@ -309,7 +310,8 @@ def _elections(run: RunModel, main: Gap) -> list[int]:
 
 
 def _followers(run: RunModel) -> int:
-    sizes = [len([each for each in group.timelines.values() if _is_replica(each)]) for group in run.groups.values()]
+    """Returns the number of followers in the smallest replication group."""
+    sizes = [sum(map(_is_replica, group.timelines.values())) for group in run.groups.values()]
     return max(0, min(sizes, default=0) - 1)
 
 
@@ -343,7 +345,8 @@ def _fired(trigger: Fault) -> Iterator[tuple[str, str]]:
         return
     # The end of a trigger has evidence for all steps that fired, and its beginning only for the first.
     at_end = mappings(mapping(trigger.ended.evidence).get(STEPS)) if trigger.ended else []
-    for step, evidence in zip(trigger.details[STEPS], at_end or [mapping(trigger.begun.evidence)], strict=False):
+    evidence_by_step = at_end or [mapping(trigger.begun.evidence)]
+    for step, evidence in zip(trigger.details[STEPS], evidence_by_step, strict=False):
         if step["on"] not in CHAIN_EVENTS:
             point = crash_point_of(evidence)
             event = point_event(point) if point else step["on"]
@@ -421,7 +424,7 @@ def _periods(faults: Sequence[Fault], elections: Iterable[int], service: _Servic
             yield _Period(START_UP, Gap(begin_ns, fault.to_ns(end_ns)), fault.names("targets"))
     for time_ns in elections:
         yield _Period(ELECTION, service.election_period(time_ns))
-    for fault in reversed(faults):
+    for fault in reversed(faults):  # the latest fault explains an event best
         if fault.effects & OUTAGES:
             _, healing_ns = fault.surely_ns(end_ns)
             yield _Period(CATCH_UP, Gap(healing_ns, fault.to_ns(end_ns) + AFTERMATH_NS))
@@ -460,7 +463,8 @@ def _situation_of(timed: _TimedEvent, periods: Sequence[_Period], outages: Seque
     ongoing = [each for each in outages if each.includes(time_ns)]
     if not event.startswith(LOG) or not ongoing:
         return situation
-    # A trigger would wait for this line in vain in a healthy cluster, or on the node that is catching up.
+    # This line was logged during an outage. As STEADY, a trigger would wait for it in a healthy cluster, and as
+    # CATCH_UP, on the node that returns. If it does not occur there, it belongs to the outage itself.
     was_away = any(each.concerns(node) for each in ongoing)
     if situation == STEADY or (situation == CATCH_UP and not was_away):
         return OUTAGE

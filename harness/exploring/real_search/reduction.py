@@ -64,7 +64,8 @@ WRONG_DATA_TRIAL_S: Final = 18.0
 """Wrong data usually depends on a race. A longer trial has more chances to hit it, at the same cost of starting."""
 SHORT_ENOUGH_S: Final = 60.0
 MEASURED_RUNS: Final = 2
-"""Both are less ambitious than in `raftstorm shrink`, because the time is better spent on reducing another bug."""
+"""A reduction stops shortening at SHORT_ENOUGH_S, and measures its schedule in MEASURED_RUNS runs. `raftstorm shrink`
+does more of both, but in a search the time is better spent on reducing another bug."""
 MIN_ROUNDS: Final = 2
 USUAL_ROUNDS: Final = 5
 """This many rounds are enough to confirm a good guess and to measure it."""
@@ -104,10 +105,10 @@ class Reducer:
         seconds = self._time_limit_s(len(new_symptoms), round_s=TRIAL_S + overhead_s)
         if not waiting or seconds is None:
             return None
-        first = waiting[0]
-        failures = [each.failure for each in waiting if each.origin == first.origin]
-        known = [each.schedule for each in self.reductions if each.schedule]
-        return Due(first, seconds, Target(failures, first.key.trigger, known))
+        most_urgent = waiting[0]
+        failures = [each.failure for each in waiting if each.origin == most_urgent.origin]
+        known_schedules = [each.schedule for each in self.reductions if each.schedule]
+        return Due(most_urgent, seconds, Target(failures, most_urgent.key.trigger, known_schedules))
 
     def _time_limit_s(self, new_symptoms: int, round_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now."""
@@ -156,7 +157,7 @@ class Reducer:
 
         with_new_failures = self._with_new_failures(trials, outcomes)
         adopted = [self._adopt(trial, number) for trial, number in zip(with_new_failures, numbers, strict=False)]
-        for path in list(folder.glob("*")):
+        for path in list(folder.glob("*")):  # of all trials, only the one that the reduction refers to is kept
             if path != self.store.folder / reduction.run:
                 shutil.rmtree(path, ignore_errors=True)
         return [(template, outcome) for outcome in adopted]
@@ -243,12 +244,13 @@ class Reducer:
         )
 
     def _needs_faults(self, occurrence: Occurrence) -> bool:
-        """Returns True if a trial without faults would be wasted. Each workload gets one in its first reduction."""
+        """Returns True if a trial without faults would be wasted. Only a workload's first reduction has such a trial,
+        unless the failure itself came without a fault."""
         failure = occurrence.group.primary
         if failure.cannot_restart:
             return True
-        had_such_a_trial = any(each.failure.workload == failure.workload for each in self.reductions if each.trials)
-        return had_such_a_trial and triggers.NO_FAULT not in occurrence.after
+        was_reduced_before = any(each.failure.workload == failure.workload for each in self.reductions if each.trials)
+        return was_reduced_before and triggers.NO_FAULT not in occurrence.after
 
     def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
         """Returns, for each kind of crash that preceded the failure, a variant that is likelier to reproduce it.

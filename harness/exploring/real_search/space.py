@@ -105,12 +105,15 @@ class SearchSpace:
         if not self.supporting_roles:
             return False
         front = [node for node in self.plan.topology if node.clients]
-        # A front end may have a volume and still hand its work on, unless it looks like a set of consistent replicas.
+        # A front end with a volume may still hand its work on. But several such nodes with strongly consistent reads
+        # are more likely the replicas of a database.
         may_delegate = len(front) == 1 or self.plan.experiment.read_mode == "eventual"
         return all(node.stateless or (may_delegate and node.calls) for node in front)
 
     def can_target(self, kind: str, role: str) -> bool:
-        """Returns whether the pool has this kind of fault for a role. Variants without a role spare supporting ones."""
+        """Returns whether the pool has this kind of fault for a role.
+
+        A variant that names no role hits only the roles that clients connect to."""
         variant_roles = {variant.partition(IN_ROLE)[2] for variant in self.kinds[kind].variants}
         return role in variant_roles or ("" in variant_roles and role not in self.supporting_roles)
 
@@ -235,6 +238,7 @@ def _prefers_local(options: Mapping[str, Any]) -> bool:
         prepare_plan({**options, "cluster": LOCAL})
     except RaftstormError:  # the options need containers
         return False
+    # The first row of the diagnosis says whether this machine can run local processes and skew their clocks.
     return not local.unavailable() and next(iter(local.diagnose())).ok
 
 
@@ -249,7 +253,9 @@ def _default_workloads(plan: Plan) -> list[str]:
 
 
 def _default_faults(plan: Plan, excluded: Effects) -> list[str]:
-    """Returns the plan's kinds of fault and the usable opt-in ones, unless all variants have an `excluded` effect."""
+    """Returns the plan's kinds of fault, and the usable ones that `--nemesis all` omits.
+
+    A kind is left out if all its variants have an `excluded` effect."""
     kinds = dict(plan.kinds)
     for kind in (CLIENT_NETWORK, *plugins.contributed(plan.system, "fault")):
         is_available = kind.needs in plan.backend.capabilities and kind.needs not in plan.limitations
@@ -259,6 +265,7 @@ def _default_faults(plan: Plan, excluded: Effects) -> list[str]:
 
 
 def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]:
+    """Returns the NAME=VALUE settings that the system declares safe, for each parameter that is not `given`."""
     fixed = {setting.partition("=")[0] for setting in given}
     declared = system.parameters() if hasattr(system, "with_parameters") and hasattr(system, "parameters") else {}
     settings = {
@@ -270,6 +277,7 @@ def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]
 
 
 def _safe_values(parameter: Parameter) -> list[Any]:
-    """Returns the values to try. The default is among them only if it is the first safe one, which most runs use."""
+    """Returns the safe values other than the default. If the default is listed first, it stays first, because most
+    runs use the first value."""
     others = [value for value in parameter.safe if value != parameter.default]
     return [parameter.default, *others] if others and parameter.safe[0] == parameter.default else others

@@ -1,6 +1,7 @@
 """Chooses the options of each run on real nodes (swarm testing: Groce and others, 2012).
 
-A run has few workloads, so that each gets enough of the load. planner.py chooses its episodes.
+A run has few workloads, so that each gets enough of the load. planner.py chooses its episodes. The options chosen for a
+run are its *choices*. A *calibration* is a first run that only measures how long a failover takes (timing.py).
 """
 
 from __future__ import annotations
@@ -125,13 +126,14 @@ class RealStrategy:
         """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True or none fits.
 
         A failure is reduced once the runs that were going have ended."""
-        remaining, is_waiting = iter(runs), False
+        remaining = iter(runs)
+        paused_for_reduction = False
 
         def trials() -> Iterator[RealTrial]:
-            nonlocal is_waiting
+            nonlocal paused_for_reduction
             while not should_stop():
-                is_waiting = self._due() is not None
-                if is_waiting or not self._has_time():
+                paused_for_reduction = self._due() is not None
+                if paused_for_reduction or not self._has_time():
                     return
                 if (run := next(remaining, None)) is None:
                     return
@@ -149,7 +151,7 @@ class RealStrategy:
                 for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), numbers):
                     self._outcomes.append(outcome)
                     yield trial, outcome
-            elif not is_waiting:
+            elif not paused_for_reduction:  # if the reduction is no longer due, the runs resume
                 return
 
     def _due(self) -> Due | None:
@@ -175,13 +177,14 @@ class RealStrategy:
         timing = estimate_timing(runs, changed)
         choices |= self._unless_given(self._load(number, timing, rng))
         context = RunContext(self._space, timing, self._replicas(choices), rng)
-        wait_s = calibration_s(runs)  # None once the search is calibrated
-        if not wait_s or context.is_application:
-            context = self._with_background(context, number, choices)
-        context, planner = self._create_planner(context, number, changed, may_avoid=not wait_s)
-        episodes = _calibration(context, wait_s) if wait_s and not context.is_application else []
-        if wait_s and episodes:
-            choices["time-limit"] = limit_s = wait_s + 10.0
+        calibration_wait_s = calibration_s(runs)  # None once the search is calibrated
+        failover_wait_s = None if context.is_application else calibration_wait_s  # an application has no failover
+        if not failover_wait_s:
+            context = self._with_background(context, number, choices)  # this also updates `choices`
+        context, planner = self._create_planner(context, number, changed, may_avoid=not calibration_wait_s)
+        episodes = _calibration(context, failover_wait_s) if failover_wait_s else []
+        if failover_wait_s and episodes:
+            choices["time-limit"] = limit_s = failover_wait_s + 10.0
             choices |= self._unless_given({"final-restart": False})
         else:
             episodes, limit_s = self._plan(planner, timing, is_short=number < EARLY_RUNS)
@@ -199,7 +202,7 @@ class RealStrategy:
             script,
             episodes,
             planner.families,
-            calibrates=bool(wait_s),
+            calibrates=bool(calibration_wait_s),
             background=context.background.name,
             avoided=tuple(sorted(context.avoided)),
         )
@@ -224,7 +227,7 @@ class RealStrategy:
         background, timing = BACKGROUNDS[number % len(BACKGROUNDS)], context.timing
         if context.is_application or not context.allows(Episode("", "", [context.latency])):
             background = background._replace(has_latency=False)
-        if "rate" not in choices:
+        if "rate" not in choices:  # the user has set the rate, so only the latency may vary
             background = Background(has_latency=background.has_latency)
         background = background._replace(full_rate=choices.get("rate", 0.0))
         if background.is_limited:
@@ -250,7 +253,9 @@ class RealStrategy:
         return episodes, round(limit_s if episodes else length_s, 1)
 
     def _corrected_services(self) -> dict[str, Any]:
-        """Returns the option that names the nodes of a compose file, if a run has found out which they are."""
+        """Returns the option that names the nodes of a compose file, if a run has found out which they are.
+
+        If they differ from the assumed ones, it also rebuilds the search space."""
         for outcome in reversed(self._outcomes):
             if services := outcome.choices.get("services"):
                 if list(services) != list(self._space.plan.experiment.services):
@@ -287,7 +292,7 @@ class RealStrategy:
                 uses[name] += 1 + len(families & played)
                 covered[name] |= families & played
         supported = supported_load_shapes(self._space.plan.system)
-        if context.background.is_limited or context.background.is_idle:  # their changes of the load would replace these
+        if context.background.is_limited or context.background.is_idle:  # such a background sets the rate itself
             supported.remove(BURSTS)
         extras = [None, *(shape for shape in supported if shape not in USUAL_SHAPES)]
         extra = min(extras, key=lambda shape: (len(covered[shape]), uses[shape]))
@@ -305,7 +310,7 @@ class RealStrategy:
         ordered = sorted(groups.values(), key=lambda group: sum(uses[name] for name in group))
         names = [group[0] for group in ordered]  # one from each group comes before the rest
         names += [name for group in ordered for name in group[1:]]
-        if not uses:  # the calibration needs writes that do not wait for each other, as the default workload has
+        if not uses:  # the first run calibrates, and needs the independent writes of the default workload
             names.sort(key=lambda name: name != space.plan.experiment.workload[0])
         return names[:WORKLOADS_PER_RUN]
 
@@ -327,6 +332,7 @@ class RealStrategy:
         return choices | {
             "call-timeout": round(_timeout_s(timing) * TIMEOUT_FACTORS[number % len(TIMEOUT_FACTORS)], 2),
             "ops-per-key": OPS_PER_KEY[number % len(OPS_PER_KEY)],
+            # The chance of a final restart is QUICK_FAILOVER_S divided by the failover time.
             "final-restart": may_crash and rng.random() * timing.failover_s < QUICK_FAILOVER_S,
             "longest-recovery": recovery_s,
             "judge-time-limit": CHECK_TIMEOUT_S,
@@ -335,25 +341,25 @@ class RealStrategy:
 
 def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], space: SearchSpace) -> list[str]:
     """Returns the labels of what leads to a bug or to an expected failure that hides other failures."""
-    known = list_bugs(outcomes, reductions)
+    bugs = list_bugs(outcomes, reductions)
     for pattern in space.plan.experiment.expected:
         covered = [each for each in occurrences_in(outcomes, expected=True) if each.failure.pattern == pattern]
-        known.append(Bug({each.key for each in covered}, covered))
-    avoided = [label for bug in known for label in _labels_to_avoid(bug, space)]
+        bugs.append(Bug({each.key for each in covered}, covered))  # each pattern counts as one more bug
+    avoided = [label for bug in bugs for label in _labels_to_avoid(bug, space)]
     return list(dict.fromkeys(avoided))
 
 
 def _labels_to_avoid(bug: Bug, space: SearchSpace) -> list[str]:
     schedules = [each.schedule for each in bug.reductions if each.schedule]
-    needed = [schedule.labels for schedule in schedules if schedule.labels]
+    schedule_labels = [schedule.labels for schedule in schedules if schedule.labels]
     hiding = [each for each in bug.occurrences if each.finding.hides_others]
-    if not (hiding or needed):
+    if not (hiding or schedule_labels):
         return []
     suspects = []
     if any(key.trigger != NO_FAULT for key in bug.keys):
         # A run that has been reduced is represented by its schedule, which is more exact.
         reduced = {each.source for each in bug.reductions}
-        suspects = needed + [each.suspect for each in hiding if each.outcome.number not in reduced]
+        suspects = schedule_labels + [each.suspect for each in hiding if each.outcome.number not in reduced]
     workloads = {each.failure.workload for each in schedules} | {each.failure.workload for each in bug.occurrences}
     return what_to_avoid(suspects, list(workloads), space.workloads)
 
@@ -366,6 +372,7 @@ def _calibration(context: RunContext, wait_s: float) -> list[Episode]:
     """Returns failovers that wait up to `wait_s` for a new leader, if the search may cause any."""
     context = replace(context, timing=replace(context.timing, timeout_s=wait_s, followers=len(context.replicas) - 1))
     failovers = [each.episode(context) for each in compositions(context, []) if each.family == FAILOVER]
-    # The second attempt begins with the second one: some systems fail over only once the leader's process is gone.
-    first = CALIBRATION_S.index(wait_s)
-    return list(islice(cycle(filter(context.allows, failovers)), first, first + CALIBRATION_EPISODES))
+    # The first calibration run begins by isolating the leader. The second begins with the next failover in the list, a
+    # kill, because some systems fail over only once the leader's process is gone.
+    attempt = CALIBRATION_S.index(wait_s)
+    return list(islice(cycle(filter(context.allows, failovers)), attempt, attempt + CALIBRATION_EPISODES))

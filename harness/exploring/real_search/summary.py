@@ -84,7 +84,7 @@ class Reached:
             "crash points by call and file": (self.disk_calls_tried, self.disk_calls_seen),
             "events": (len(self.events_interrupted), sum(self.events_seen.values())),
         }
-        return ", ".join(f"{tried} of {known} {what}" for what, (tried, known) in figures.items() if known)
+        return ", ".join(f"{tried} of {total} {what}" for what, (tried, total) in figures.items() if total)
 
 
 def _measured(outcomes: Sequence[Outcome]) -> list[Reach]:
@@ -117,7 +117,7 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
         events_interrupted={event: dict(actions) for event, actions in fired.items() if event not in points},
         crash_points_seen=len(points),
         crash_points_tried=len(tried_points),
-        disk_calls_seen=len({listed_events(point)[0] for point in points}),
+        disk_calls_seen=len({listed_events(point)[0] for point in points}),  # the first is the call and file alone
         disk_calls_tried=len({listed_events(point)[0] for point in tried_points}),
         families=_family_totals(runs),
     )
@@ -262,5 +262,5 @@ def _untried(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     if untried := [name for name in space.workloads if name not in tried]:
         yield f"these workloads were not tried: {', '.join(untried)}. Resume the search, or name them with --workload."
     effective = {kind for outcome in outcomes for kind in outcome.faults}
-    if untried := [name for name in space.kinds if name not in effective]:
-        yield f"these faults never took effect: {', '.join(untried)}. Resume the search, or name them with --nemesis."
+    if missed := [name for name in space.kinds if name not in effective]:
+        yield f"these faults never took effect: {', '.join(missed)}. Resume the search, or name them with --nemesis."

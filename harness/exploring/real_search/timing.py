@@ -69,6 +69,7 @@ class Timing:
 
     @property
     def ready(self) -> Condition:
+        """The condition for beginning the next episode."""
         return Condition(self.served.writes, all_nodes=True, timeout_s=self.timeout_s + MAX_WRITING_S)
 
     @property
@@ -92,13 +93,15 @@ class Timing:
         return Condition(fired=True, timeout_s=round(self.outage_s + 0.5, 3))
 
     def _writes(self, wanted: int) -> int:
-        """Returns fewer writes than `wanted` if the cluster is too slow for them."""
+        """Returns `wanted`, scaled down if the cluster is too slow to serve MISSED_WRITES within MAX_WRITING_S."""
         return max(1, min(wanted, round(self.writes_per_s * MAX_WRITING_S * wanted / MISSED_WRITES)))
 
 
 def calibration_s(runs: Sequence[Observed]) -> float | None:
     """Returns how long the next run should wait for a failover, or None if the search is calibrated."""
-    if len(runs) >= len(CALIBRATION_S) or any(run.reach.failovers_s or not run.reach.unanswered_s for run in runs):
+    has_measured_failover = any(run.reach.failovers_s for run in runs)
+    has_nothing_to_measure = any(not run.reach.unanswered_s for run in runs)  # no leader was ever away in that run
+    if has_measured_failover or has_nothing_to_measure or len(runs) >= len(CALIBRATION_S):
         return None
     return CALIBRATION_S[len(runs)]
 
@@ -116,26 +119,27 @@ def calibration_failure(runs: Sequence[Observed]) -> str | None:
 
 def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timing:
     """Returns the timing for a run that changes these parameters."""
-    same = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
-    alike = (same or [run.reach for run in runs])[-RECENT_RUNS:]
-    saturated = _saturated(alike) or _saturated(run.reach for run in runs) or alike
-    failover_s = DEFAULT_FAILOVER_S
-    if measured_s := [each for run in alike for each in run.failovers_s]:
-        failover_s = max(MIN_FAILOVER_S, median_high(measured_s))
-        failover_s *= 1 if same else UNMEASURED_FACTOR
+    with_same_settings = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
+    recent = (with_same_settings or [run.reach for run in runs])[-RECENT_RUNS:]
+    saturated = _saturated(recent) or _saturated(run.reach for run in runs) or recent
+    measured_s = [seconds for run in recent for seconds in run.failovers_s]
+    failover_s = max(MIN_FAILOVER_S, median_high(measured_s)) if measured_s else DEFAULT_FAILOVER_S
+    is_from_other_settings = bool(measured_s) and not with_same_settings
+    if is_from_other_settings:
+        failover_s *= UNMEASURED_FACTOR
     timeout_s = round(1.0 + 2.5 * failover_s, 3)
     return Timing(
         failover_s=failover_s,
-        timeout_s=max(timeout_s, CALIBRATION_S[0]) if measured_s and not same else timeout_s,
+        timeout_s=max(timeout_s, CALIBRATION_S[0]) if is_from_other_settings else timeout_s,
         latency_s=median([run.latency_s for run in saturated if run.latency_s is not None] or [DEFAULT_LATENCY_S]),
         served_per_s=max((run.served_per_s for run in saturated), default=inf),
         writes_per_s=median(
             [run.writes / max(run.seconds - run.stalled_s, 1.0) for run in saturated] or [MISSED_WRITES]
         ),
-        followers=median_high([run.followers for run in alike] or [0]),
+        followers=median_high([run.followers for run in recent] or [0]),
     )
 
 
 def _saturated(runs: Iterable[Reach]) -> list[Reach]:
-    """Only these runs show how much the cluster can serve."""
+    """Returns the runs under full load on fast links. Only those show how much the cluster can serve."""
     return [run for run in runs if not run.background]

@@ -1,6 +1,8 @@
 """Spreads the runs of a search over this machine or a Dask cluster, and follows them until they have ended.
 
-A run on this machine gives up its place once its cluster is gone, so that the next cluster starts while it is checked.
+A run on this machine stops counting as a job once its cluster is gone, so the next cluster starts while it is checked.
+
+A `RealTrial` without a `path` is a run of the search itself. One with a `path` is a trial of the shrinker.
 """
 
 from __future__ import annotations
@@ -87,6 +89,7 @@ class RealTrials:
         """The patterns and circumstances for which a run has been kept."""
         self._failed_starts = 0
         self._signals = 0
+        """What the runs have been asked to do: 1 to stop, or 2 to abort."""
 
     def status(self) -> list[str]:
         return [
@@ -112,7 +115,7 @@ class RealTrials:
             self._cache.update(result.cache or {})
             self._show(result.notices)
             self._forget_phase(trial.number)
-            if result.cpu is not None:
+            if result.cpu is not None:  # the run started, and was not abandoned
                 self._failed_starts, self.tested = 0, result.tested
                 self._note_throughput(result.outcome, running)
                 self._choose_jobs(result.cpu, running)
@@ -135,7 +138,7 @@ class RealTrials:
             self.jobs = productive_jobs(min(affordable, self._executor.capacity), self._recent)
 
     def _measure_this_machine(self) -> None:
-        """Chooses the jobs whenever all clusters have been in their main phase for a while. Runs seldom end."""
+        """Adjusts `jobs` once all clusters have been in their main phase for a while, since runs end too seldom."""
         phases = [self._phases.get(number) for number in self._running]
         if phases != [MAIN] * self.jobs:
             self._meter = None
@@ -152,13 +155,13 @@ class RealTrials:
             (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)
 
     def _keep_to_the_time(self) -> None:
-        """A cluster may heal more slowly than any before it. Only a session's first run takes as long as it needs."""
+        """Stops the runs that overrun the time limit, as by healing slowly. A session's first run may always finish."""
         late_s = -self._progress.time_left_s()
         if self._finished and late_s > OVERTIME_S[0]:
             self.stop(abort=late_s > OVERTIME_S[1])
 
     def _forget_phase(self, number: int) -> None:
-        """The trials of a reduction use the same numbers again."""
+        """Removes the status of a finished run, because the trials of a reduction use the same numbers again."""
         self._phases.pop(number, None)
         if self._mailbox is not None:
             (self._mailbox / str(number)).unlink(missing_ok=True)
@@ -168,6 +171,7 @@ class RealTrials:
         return self._store.run_path(outcome)
 
     def _prepare(self, trial: RealTrial) -> RealTrial:
+        """Writes a trial's schedule, counts the trial as running, and returns it with its directory filled in."""
         path = trial.path or self._path_of(trial.outcome(verdict=Verdict.UNKNOWN))
         schedule = None
         if trial.script != Script():
@@ -202,13 +206,13 @@ class RealTrials:
 
     def _show(self, notices: Iterable[str]) -> None:
         for text in notices:
-            if text not in self._notices and not text.startswith("stopping"):  # the search has said so
+            if text not in self._notices and not text.startswith("stopping"):  # the search announces that itself
                 self._notices.add(text)
                 self._progress.echo(text)
 
     def _handle_error(self, trial: RealTrial, error: RaftstormError) -> TrialResult:
         failed = trial.outcome(verdict=Verdict.UNKNOWN, reasons=(f"it could not run: {error}",))
-        if trial.path is not None:  # the shrinker stops in time to keep its best result
+        if trial.path is not None:  # the shrinker counts its own errors, and raising would lose its best result
             return TrialResult(msgspec.structs.replace(failed, error=str(error)))
         self._failed_starts += 1
         # The first run has the user's own settings, so its error would only repeat.
@@ -222,6 +226,7 @@ class RealTrials:
         if failure := calibration_failure(observed(self._finished)):
             self._show([f"warning: {failure}"])
         self._set_concurrency()
+        # A run that needs no closer look is kept only as the first example of an expected failure.
         patterns = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
         path = self._path_of(outcome)
         if is_unremarkable(outcome) and patterns <= self._expected and path.exists():

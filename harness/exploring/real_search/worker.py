@@ -128,7 +128,9 @@ class _Mailbox:
 
 
 def execute_trial(trial: RealTrial) -> TrialResult:
-    """Leaves the run's directory only if it needs a closer look. Raises RaftstormError if the run cannot start."""
+    """Executes a run, and keeps its directory only if it needs a closer look.
+
+    Raises RaftstormError if the run cannot start."""
     os.setpgid(0, 0)  # Ctrl-C goes to the search alone, which passes it on
     SEARCH_CACHE.set(trial.cache)
     try:
@@ -136,7 +138,8 @@ def execute_trial(trial: RealTrial) -> TrialResult:
     except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
         raise CannotRun(str(error)) from None
     except Exception as error:
-        if isinstance(error, RaftstormError) or not plugins.raised_by_plugin(error):  # that needs the traceback
+        # Only the traceback shows whether a plug-in raised the error, and it is lost on the way to the search.
+        if isinstance(error, RaftstormError) or not plugins.raised_by_plugin(error):
             raise
         raise PluginError(f"Error in a plug-in: {plugins.describe(error)}.") from None
     finally:
@@ -176,7 +179,7 @@ def plan_trial(trial: RealTrial) -> Plan:
     options = override(trial.options, {key: value for key, value in trial.choices.items() if value != []})
     options |= {name: getattr(experiment, name) for name in _RELOCATED if name in options}
     options |= {"nemesis": NONE, "seed": experiment.seed}
-    # These include the files that --nemesis and --workload named, which the choices and the schedule know only by name.
+    # The choices and the schedule refer to a user's faults and workloads by name, so their files must be loaded too.
     options["plugin"] = experiment.plugin
     if experiment.schedule is not None:
         options["schedule"] = experiment.schedule
@@ -200,16 +203,18 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     lacking = {name: count for name, count in all_shortfalls.items() if name not in not_reached}
     if all_shortfalls and not lacking:
         reasons = ()
-    outcome = Verdict.INVALID if unexpected else Verdict.UNKNOWN if reasons else Verdict.VALID
+    search_verdict = Verdict.UNKNOWN if reasons else Verdict.VALID  # an expected failure does not make it invalid
+    if unexpected:
+        search_verdict = Verdict.INVALID
     if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
         trial = replace(trial, choices={**trial.choices, "services": services})
     return trial.outcome(
-        verdict=outcome,
+        verdict=search_verdict,
         findings=unexpected,
         expected=tuple(finding for finding in findings if finding.expected),
         reasons=reasons,
         counts=coverage_counts(results),
-        shortfalls=lacking if outcome is Verdict.UNKNOWN else {},
+        shortfalls=lacking if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         reach=reach,
     )
@@ -218,7 +223,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
 def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[Finding, ...]:
     """Returns the symptoms of a run, each with what it came after.
 
-    A symptom `hides_others` unless it is wrong data that passes, and every checker still reaches a verdict."""
+    A symptom `hides_others` if it is not wrong data, if the wrong data lasts, or if a checker reached no verdict."""
     stored = decode_verdict(verdict)
     symptoms = {position: msgspec.structs.replace(each, system="") for position, each in signatures({}, stored).items()}
     is_undecided = bool(unknown_reasons(results)) and not shortfalls(results)

@@ -75,7 +75,8 @@ class FaultSelection:
     episodes: tuple[int, ...] = ()
     """Positions in `Recording.episodes`. If there are any, they are played instead of `faults`."""
     outage: int | None = None
-    """A position in `Recording.suspect_outages()`. That outage then replaces all `episodes` but the backgrounds."""
+    """A position in `Recording.suspect_outages()`. That outage then replaces all `episodes` but the backgrounds, which
+    are the faults that last throughout (episodes.py)."""
 
 
 @dataclass(frozen=True)
@@ -94,7 +95,8 @@ class Schedule:
     def options(self) -> dict[str, Any]:
         """The options of a run that plays this schedule."""
         length_s = self.time_limit_s
-        # A cluster that has failed may wait until the limit, so that does not allow for every episode's longest wait.
+        # Once a cluster has failed, its episodes may wait until the time limit. So the limit is kept well below the sum
+        # of their longest waits.
         limit_s = 2 * length_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, length_s)
         return {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
 
@@ -225,11 +227,11 @@ def without_faults(recording: Recording) -> FaultSelection:
 
 def _distinct_suspects(recording: Recording) -> list[int]:
     """Returns the positions of the faults, likeliest first, with only one for each kind of fault and its targets."""
-    first: dict[str, int] = {}
+    likeliest: dict[str, int] = {}
     for position in recording.suspects():
         fault = recording.faults[position].by_role
-        first.setdefault(repr((fault.kind, fault.exact)), position)
-    return list(first.values())
+        likeliest.setdefault(repr((fault.kind, fault.exact)), position)
+    return list(likeliest.values())
 
 
 def _distinct(candidates: Iterable[FaultSelection], recording: Recording) -> list[FaultSelection]:

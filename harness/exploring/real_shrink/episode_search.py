@@ -38,12 +38,12 @@ class EpisodeCandidates:
 
         They are: no fault, the likeliest fault, its episode, that episode with others, and the whole run."""
         recording, whole = self.recording, whole_run(self.recording)
-        likeliest, *others = [each for each in self.parts(whole) if not recording.episodes[each].is_background]
+        likeliest, *others = [part for part in self.parts(whole) if not recording.episodes[part].is_background]
         background = [position for position, episode in enumerate(recording.episodes) if episode.is_background]
         other_workloads = frozenset(each for each in recording.settings if each.key == "workload")
         if not recording.needs_faults:
             yield without_faults(recording)
-        if background:  # if this fails without it, no later trials are needed to remove the background
+        if background:  # if the episode fails without the background, no later trials are needed to remove that
             yield self._repeat([likeliest], self.trial_s)
         for round_number in range(GUESS_ROUNDS):
             seconds = self.trial_s * 2**round_number

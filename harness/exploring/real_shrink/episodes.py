@@ -130,7 +130,7 @@ def _load_periods(loads: Sequence[TimedCommand]) -> Iterable[tuple[TimedCommand,
 
 
 def _add_loads(episodes: list[ScriptedEpisode], loads: Sequence[TimedCommand]) -> None:
-    """Gives each change of the rate to the episode that restores it. The change may precede its first fault."""
+    """Adds each change of the rate to the episode that restores it, in place. It may precede that episode's faults."""
     for change, restoration in _load_periods(loads):
         begun = [position for position, each in enumerate(episodes) if each.faults[0].at_s <= restoration.at_s]
         if begun:
@@ -161,7 +161,7 @@ def outage_alone(
 ) -> ScriptedEpisode | None:
     """Returns a new episode with just one of an episode's faults, which lasted `lasted_s` in the recorded run.
 
-    Returns None if the episode has no other fault, or unless this one takes a single node or role away."""
+    Returns None unless the fault takes a single node or role away, and the episode has other faults too."""
     [fault] = (each for each in episode.faults if each.note == fault_id)
     is_outage = any(effect in effects.get(fault.kind, ()) for effect in (Effect.STOPS_PROCESS, *ABSENCES))
     target = _single_target(fault)
@@ -188,7 +188,8 @@ def outage_alone(
 def _single_target(fault: ScriptedFault) -> str | None:
     """Returns the one node or role that a fault names, or its variant if it names none. None if it has several."""
     details = fault.exact or {}
-    groups = details.get("groups") or [details.get("nodes") or [fault.variant]]
+    nodes = details.get("nodes") or [fault.variant]
+    groups = details.get("groups") or [nodes]
     return groups[0][0] if len(groups) == 1 and len(groups[0]) == 1 else None
 
 
@@ -197,7 +198,8 @@ def crash_as(
 ) -> ScriptedEpisode | None:
     """Returns a new episode with just the crash that one of an episode's faults causes, in another variant.
 
-    `variants` has the variant for each kind of crash. Returns None if it has none, or the fault already has it."""
+    `variants` maps each kind of crash to the variant to use. Returns None if the fault causes no such crash, or if it
+    has that variant already."""
     [fault] = (each for each in episode.faults if each.note == fault_id)
     kinds = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
     kind = next((each for each in kinds if each in variants and Effect.STOPS_PROCESS in effects.get(each, ())), None)

@@ -40,7 +40,8 @@ def pinned_steps(
     for number, step in enumerate(steps, start=1):
         action = f"{trigger}-{number}"
         events = _events(action, history)
-        # An action's events are its request, its injection, and then the request to heal it.
+        # An action's events are its request, its injection, and then the request to heal it. If the history ends
+        # before the third, the last one stands in for it.
         healing_ns = events[:3][-1].time if events else None
         hit = _hit(events) if action in blamed else None
         if hit and armed_ns is not None and healing_ns is not None:
@@ -64,7 +65,9 @@ def _hit(events: Sequence[Event]) -> _Hit | None:
 
 
 def _condition(hit: _Hit, since_ns: int, until_ns: int, seen: Sequence[Occurrences]) -> dict[str, Any]:
-    """Returns the keys that make a step wait for the moment of a hit. The original step waited in the given period."""
+    """Returns the keys that make a step wait for the moment of a hit.
+
+    The original step waited from `since_ns` to `until_ns`. The new one skips as many calls as passed in that time."""
     if not hit.point.unsynced:
         return {"points": [str(hit.point)]}
     counts: Counter[Unsynced] = Counter()

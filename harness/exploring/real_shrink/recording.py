@@ -2,6 +2,8 @@
 
 Another node will lead in a trial, so a fault's targets are converted to roles, such as "leader" or "follower-1". Faults
 are ranked by whether the failure's cause names them, and then by how close they came to the anomalous operations.
+
+To keep them apart from those roles, this module calls the roles of the topology, such as "api" and "db", *tiers*.
 """
 
 from __future__ import annotations
@@ -174,7 +176,9 @@ class Recording:
         return outages
 
     def with_outages(self, positions: Iterable[int]) -> frozenset[int]:
-        """Returns these faults, and for each trigger among them that waits for an absent node, those active then."""
+        """Returns the positions of these faults, and of the outages that they need.
+
+        A trigger that waits for an absent node needs the faults that were active when it was armed."""
         kept = set(positions)
         chosen = [self.faults[position] for position in kept]
         armed_s = [fault.at_s for fault in chosen if fault.waits_for_absent_node]
@@ -276,7 +280,8 @@ def _read_timeline(
 
     # The faults by name keep their fixed times, for a failure that depends on those.
     by_name = read_script(roles=lambda time_ns: {})
-    versions = zip(faults_with(_last_known(roles, statuses)), faults_with(roles), by_name.faults, strict=True)
+    by_role, as_seen = faults_with(_last_known(roles, statuses)), faults_with(roles)
+    versions = zip(by_role, as_seen, by_name.faults, strict=True)
     loads = [entry for entry in by_name.timed_commands if isinstance(entry.command, Load)]
     return [RecordedFault(*each) for each in versions], loads
 
@@ -296,7 +301,9 @@ def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Scr
     episodes = split_episodes(script)
     if not _can_repeat(episodes, script, history):
         return []
-    requested_ns = {event.fault: event.time for event in reversed(history.nemesis)}  # the first event of each
+    requested_ns: dict[str | None, int] = {}  # the time of each fault's first event
+    for event in history.nemesis:
+        requested_ns.setdefault(event.fault, event.time)
     starts_ns = [requested_ns.get(episode.faults[0].note, ends_ns) for episode in episodes]
     durations_s = []
     for start_ns in starts_ns:
@@ -306,7 +313,8 @@ def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Scr
     longest_s = 2 * median(durations_s)
     played = []
     for episode, duration_s in zip(episodes, durations_s, strict=True):
-        shortest_s = max(episode.length_s, MIN_STEP_S * (2 * len(episode.faults) - 1))
+        steps = 2 * len(episode.faults)  # each fault is injected and healed
+        shortest_s = max(episode.length_s, MIN_STEP_S * (steps - 1))
         played.append(episode._replace(took_s=max(shortest_s, min(duration_s, longest_s))))
     return played
 

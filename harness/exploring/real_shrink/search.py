@@ -194,12 +194,13 @@ class RealShrinker:
     def _first_failing_parts(self, subsets: Sequence[Sequence[int]]) -> int | None:
         """Accepts the first of these subsets of the best candidate's parts that fails, and returns its index.
 
-        Each subset gets one trial before any gets a second. The more trials the best one needed, the more they get."""
+        Each subset gets one trial before any gets a second. The more trials the best candidate needed in order to fail,
+        the more each subset gets."""
         best = self._best
         for attempt in range(min(MAX_ATTEMPTS, len(self._trials_of[best]) + 1)):
             candidates = [self._candidates.with_only(best, subset, attempt) for subset in subsets]
-            due = [each for each in candidates if each and len(self._trials_of[each]) <= attempt]
-            if self._accept_first_failure(due, reserve=1):
+            needing_a_trial = [each for each in candidates if each and len(self._trials_of[each]) <= attempt]
+            if self._accept_first_failure(needing_a_trial, reserve=1):
                 return candidates.index(self._best)
         return None
 
@@ -267,7 +268,7 @@ class RealShrinker:
             if self._is_reliable(candidate):
                 return candidate
         chosen = max(candidates, key=lambda each: self._rate(each).failed)
-        # It is unreliable, so any repetitions that shortening has removed from it are put back.
+        # No candidate is reliable, so any repetitions that shortening has removed from the chosen one are put back.
         with_other_repeats = [each for each in self._accepted if replace(each, repeats=chosen.repeats) == chosen]
         return max([chosen, *with_other_repeats], key=lambda each: each.repeats)
 
@@ -276,9 +277,9 @@ class RealShrinker:
 
     def _rate(self, candidate: FaultSelection) -> Rate:
         trials = self._measured.get(candidate, [])
-        others = [each for each in trials if not each.reproductions]
-        inconclusive = len(others) - len(_conclusive(others))
-        return Rate(failed=len(trials) - len(others), runs=len(trials), inconclusive=inconclusive)
+        not_reproduced = [trial for trial in trials if not trial.reproductions]
+        inconclusive = len(not_reproduced) - len(_conclusive(not_reproduced))
+        return Rate(failed=len(trials) - len(not_reproduced), runs=len(trials), inconclusive=inconclusive)
 
     @property
     def _best(self) -> FaultSelection:

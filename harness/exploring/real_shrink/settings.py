@@ -9,7 +9,7 @@ from raftstorm.harness.plugins.system import System
 from raftstorm.harness.run.config.experiment import FAULTS, LOAD, OPTIONS, Experiment, option_flags
 
 FIXED: Final = frozenset({"nemesis", "nemesis-interval", "schedule", "schedule-shape", "final-restart", "read-mode"})
-"""These are never removed. The schedule replaces most, and the read mode decides which guarantee is checked."""
+"""These are never removed. The read mode decides which guarantee is checked, and a candidate sets the others."""
 
 
 class Setting(NamedTuple):

@@ -96,7 +96,7 @@ def keep_as_test(folder: RunFolder, trial: FinishedTrial, rate: object, caveat: 
     options = list(_option_lines(parse_options(run)))
     if schedule.script == Script():
         options.append(f"nemesis = {toml(NONE)}\n")
-    # An experiment file has the tables of a schedule file under the key `schedule`, after its options.
+    # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
     comment, _, tables = write_script(schedule.script, head=head).partition("\n\n")
     nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")
     write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
