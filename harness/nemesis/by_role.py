@@ -1,8 +1,10 @@
 """Applies a kind of fault to a cluster of several roles, such as a database and its lock service.
 
 Each role has its own quorum, so a kind plans within one role at a time, and sees the other nodes only as
-`ClusterView.outside`. Its own variants act on the replicas, and `minority@etcd` is the variant `minority` within the
-role etcd. Kinds therefore need to know nothing about roles. A cluster of one role uses them unwrapped.
+`ClusterView.outside`. A kind's plain variants act on the replicas, and `minority@etcd` is the variant `minority` within
+the role etcd. Kinds therefore need to know nothing about roles. A cluster of one role uses them unwrapped.
+
+The *replicas* are the nodes of the roles that serve clients. Every other role is a *supporting* one.
 """
 
 from __future__ import annotations
@@ -37,7 +39,8 @@ class ByRole(KindWrapper):
     def variants(self) -> Mapping[str, Variant]:
         """The variants of random faults."""
         chosen_roles = [role for role in self.chosen if role]
-        if self.chosen and "" not in self.chosen:
+        targets_whole_cluster = not self.chosen or "" in self.chosen
+        if not targets_whole_cluster:
             return self._variants_in(chosen_roles)
         return self._replica_variants() | self._variants_in([*chosen_roles, *self._default_roles()])
 
@@ -86,6 +89,7 @@ class ByRole(KindWrapper):
         view = self._cluster.within(nodes)
         if self._lacks_disks(nodes):
             return False
+        # Plan the variant once, on a view that pretends to know whichever leaders this role could have.
         if view.replicas:
             view = replace(view, leader=nodes[0], deposed=nodes[-1])
         elif self.kind.needs in SYSTEM_CAPABILITIES:
@@ -122,8 +126,8 @@ def by_role(
         }
     if topology is None or len(roles) == 1:
         return dict(kinds)
-    for name, its_roles in chosen.items():
-        for role in its_roles:
+    for name, chosen_roles in chosen.items():
+        for role in chosen_roles:
             if role and not ByRole(kinds[name], topology, (role,)).variants:
                 entry = f"{name}{IN_ROLE}{role}"
                 raise BadInput(f"{name} faults cannot target the role {role}: remove {entry} from --nemesis.")

@@ -32,7 +32,7 @@ class Begin:
     strict: bool = False
     """Whether its power failures may lose whatever POSIX allows."""
     any_byte: bool = False
-    """Whether they may end an append at any byte, even if they are not strict."""
+    """Whether its power failures may cut an appending write at any byte, even without `strict`."""
 
 
 @dataclass(frozen=True)
@@ -77,13 +77,13 @@ def load_kinds(names: Sequence[str]) -> dict[str, FaultKind]:
     """Loads kinds of fault by name. Raises BadInput for an unknown name or effect."""
     kinds = {name: plugins.load("fault", name) for name in names}
     for kind in kinds.values():
-        declared_by(kind)
+        declared_by(kind)  # raises for an unknown effect
     return kinds
 
 
 def kinds_for(capabilities: Capabilities) -> dict[str, FaultKind]:
     """Returns the installed kinds of fault that these capabilities support without a schedule."""
-    if isinstance(capabilities.triggers, NodeEvents):
+    if isinstance(capabilities.triggers, NodeEvents):  # on real nodes, a trigger needs the steps that a schedule gives
         capabilities = replace(capabilities, triggers=None)
     installed = load_kinds(plugins.names("fault"))
     return {name: kind for name, kind in installed.items() if getattr(capabilities, kind.needs, None) is not None}

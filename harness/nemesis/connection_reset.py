@@ -47,7 +47,7 @@ class ConnectionResets:
 
 
 class SilentDrop(ConnectionResets):
-    """The existing connections die for good, and neither end is told, as when a NAT forgets them."""
+    """The existing connections die for good, and neither end is notified, as when a NAT forgets them."""
 
     def describe(self) -> Mapping[str, Any]:
         return {"links": labels(self.links), SILENT: True}

@@ -3,6 +3,8 @@
 A server must exit when a write or sync fails, since it no longer knows what is durable. It must refuse to start if its
 files are unreadable or corrupt. Healing repairs the disk and restarts such a server. Only a minority is ever corrupted,
 because no system can keep its guarantees otherwise.
+
+A fault's *shape* says what goes wrong, such as "slow" or "bit-flip". A variant is named SHAPE-TARGET.
 """
 
 from __future__ import annotations
@@ -54,8 +56,12 @@ class FaultyDisks:
         return _effects(self.shape)
 
     def describe(self) -> Mapping[str, Any]:
-        slow = {"sync_s": self.sync_s} if self.shape == SLOW else {}
-        return {"shape": self.shape, **slow, **({} if self.file_kind is None else {"file": self.file_kind})}
+        details: dict[str, Any] = {"shape": self.shape}
+        if self.shape == SLOW:
+            details["sync_s"] = self.sync_s
+        if self.file_kind is not None:
+            details["file"] = self.file_kind
+        return details
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
         disks = require(capabilities.disks)
@@ -99,7 +105,8 @@ class DiskFault:
     def variants(self) -> Mapping[str, Variant]:
         variants: dict[str, Variant] = {}
         for shape, weight in _SHAPE_WEIGHTS.items():
-            targets, feature = (MINORITY_WEIGHTS, APPLICATION) if shape in CORRUPTIONS else (WEIGHTS, None)
+            targets = MINORITY_WEIGHTS if shape in CORRUPTIONS else WEIGHTS
+            feature = APPLICATION if shape in CORRUPTIONS else None
             of_shape = target_variants(targets, shape=shape, times=weight, stops=shape != SLOW)
             variants |= {name: variant._replace(feature=feature) for name, variant in of_shape.items()}
         return variants

@@ -113,7 +113,7 @@ def select_group(group: str, view: ClusterView) -> ClusterView:
 
 def role_of(node: str, leader: str, nodes: Sequence[str], leaders: Sequence[str] = ()) -> str:
     """Returns a node's role. Other nodes that claim to lead are numbered after all real followers."""
-    others = sorted((name for name in nodes if name != leader), key=leaders.__contains__)
+    others = sorted((name for name in nodes if name != leader), key=lambda name: name in leaders)
     return dict(zip([leader, *others], roles(nodes), strict=True))[node]
 
 
@@ -130,7 +130,8 @@ def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:
 def _view_of_scope(scope: str, view: ClusterView) -> ClusterView:
     """Narrows a view to a tier or a replication group. An empty scope leaves it as it is."""
     if not is_tier(scope, view):
-        return (select_group(scope, view) if scope else view).members_only()
+        of_group = select_group(scope, view) if scope else view
+        return of_group.members_only()
     tier = view.in_role(scope)
     reports_leader = any(node.reports_leader for node in tier.topology or () if node.role == scope)
     if not tier.replicas and not reports_leader:
@@ -141,7 +142,7 @@ def _view_of_scope(scope: str, view: ClusterView) -> ClusterView:
 def _nodes_with_role(raft_role: str, view: ClusterView) -> tuple[str, ...]:
     leader, replicas = known_leader(view), view.replicas or view.nodes
     found = tuple(node for node in replicas if role_of(node, leader, replicas, view.leaders) == raft_role)
-    if view.several_leaders and raft_role != LEADER:  # another leader is no follower
+    if view.several_leaders and raft_role != LEADER:  # a second leader does not count as a follower
         found = tuple(node for node in found if node not in view.leaders)
     if not found:
         raise NoTarget(f"there is no {raft_role}" + (f" in the group {view.group}" if view.group else ""))
@@ -190,11 +191,12 @@ def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
     value = details.get("links")
     if not isinstance(value, Sequence) or isinstance(value, str) or not value:
         raise BadInput("'links' takes a list of pairs of nodes, each a sender and a receiver")
+    may_have_several_leaders = view.groups or view.several_leaders
     for pair in value:
         # With several leaders, a schedule cannot number the followers, so it pairs "leader" with every node's name.
-        # One such pair resolves to the same node twice, which is no error.
-        with suppress(NoTarget) if view.groups or view.several_leaders else nullcontext():
-            node_list(pair, "links", view)
+        # One such pair resolves to the same node twice, which is not an error.
+        with suppress(NoTarget) if may_have_several_leaders else nullcontext():
+            node_list(pair, "links", view)  # only validates the pair
     if any(len(pair) != 2 for pair in value):
         raise BadInput("each of the 'links' takes two different nodes, a sender and a receiver")
     found: frozenset[Link] = frozenset()

@@ -62,12 +62,6 @@ MAX_HEAL_BACKOFF_S: Final = 1.0
 QUORUM_RECOVERING: Final = "a quorum was lost, and has not recovered yet"
 
 
-# Records the nemesis's actions in the history: an invocation beforehand, then a completion with the evidence.
-#
-# `ok` means that the effect was verified. `fail` means that there was no target or no effect, and that everything was
-# undone. `info` means that the harness lost control of a node, so the fault counts as active until it is healed.
-
-
 class EventSink(Protocol):
     """The part of a recorder that the nemesis needs."""
 
@@ -86,9 +80,10 @@ class EventSink(Protocol):
 
 
 class LoggedAction:
-    """A nemesis action in the history.
+    """A nemesis action in the history. Creating it records the invocation, and each method records a completion.
 
-    Creating it records the invocation, and `ok`, `fail` or `info` records the completion."""
+    `ok` means that the effect was verified. `fail` means that there was no target or no effect, and that everything was
+    undone. `info` means that the harness lost control of a node, so the fault counts as active until it is healed."""
 
     def __init__(
         self,
@@ -144,7 +139,7 @@ class FaultContext:
     met_traffic: set[str] = field(default_factory=set)
     """The kinds of fault that have affected the system's traffic."""
     stages: dict[str, int] = field(default_factory=dict)
-    """The stage of each random fault that has one and is still waiting for its target."""
+    """The stage (see `FaultKind`) of each random fault that has one and is still waiting for its target."""
     fired_points: list[str] = field(default_factory=list)
     """The crash points that triggers pass over, because one has fired there."""
 
@@ -169,13 +164,15 @@ class FaultLifecycle:
         self._view = ClusterView(())
         """The view from which the latest attempt was planned."""
         self._groups = set(named_groups(command.exact))
+        """The scopes that the details name, as in "leader@shard-1". None stands for a Raft role without a scope."""
         self._attempts = 0
-        self._missed = False
+        self._has_recorded_no_target = False
         self._given_up = Event(context.world)
         self._interruptions: list[Task[None]] = []
         self._heal_entry: LoggedAction | None = None
         """The record of the healing in progress."""
         self._failed_attempt: Evidence | None = None
+        """The evidence of the latest attempt to heal the fault, if that failed."""
         self.is_healing = False
         self.fault = command.fault
         """The id of the latest attempt."""
@@ -253,6 +250,7 @@ class FaultLifecycle:
         await self.heal()
 
     async def _stay_active(self) -> None:
+        """Lets a fault that took effect only after its scheduled end last for a moment."""
         with suppress(TimeoutError):
             async with self._context.world.timeout(LATE_FAULT_DURATION_S):
                 await self._given_up.wait()
@@ -261,7 +259,10 @@ class FaultLifecycle:
         """Retries until the fault takes effect, or time or attempts run out."""
         rng = self._context.world.random(f"nemesis-{self._command.fault}")
         variants = WeightedShuffle(self._kind.variants, rng)
-        self._variant = EXACT if self._command.exact is not None else self._command.variant or variants.next()
+        if self._command.exact is not None:
+            self._variant = EXACT
+        else:
+            self._variant = self._command.variant or variants.next()
         for poll in count(1):
             if await self._try_to_inject(rng) or self._command.once or self._attempts == MAX_ATTEMPTS:
                 return
@@ -285,7 +286,7 @@ class FaultLifecycle:
         keys = [group.removeprefix(KEY) for group in self._groups if group and group.startswith(KEY)]
         if keys and self._context.locate is not None:
             await self._context.locate(keys)
-        roles = {self._role, *self._groups} - {"", None}
+        roles: set[str | None] = {name for name in (self._role, *self._groups) if name}
         if roles and self._context.find_leaders is not None:
             await self._context.find_leaders(roles, self._context.get_view())
         self._view = self._context.get_view()
@@ -300,7 +301,7 @@ class FaultLifecycle:
             return False
         # Nothing is awaited between taking the view and this line, so two faults cannot claim the same node.
         self._injection = injection
-        self._missed = False
+        self._has_recorded_no_target = False
         return await self._begin(injection, self._next_entry(injection))
 
     def _choose_group(self, view: ClusterView, rng: Random) -> ClusterView:
@@ -308,7 +309,8 @@ class FaultLifecycle:
         named = [group for group in self._groups if group and not is_tier(group, view)]
         if len(named) == 1:
             return select_group(named[0], view)
-        return choose_leader(view, rng) if self._command.exact is None or None in self._groups else view
+        may_need_a_leader = self._command.exact is None or None in self._groups
+        return choose_leader(view, rng) if may_need_a_leader else view
 
     def _plan(self, view: ClusterView, rng: Random) -> Injection:
         if self._command.exact is not None:
@@ -316,18 +318,18 @@ class FaultLifecycle:
         stages = self._context.stages
         if stages.get(self._command.fault, 0) > min(stages.values(), default=0):
             raise NoTarget("the faults of an earlier stage have not reached every node yet")
-        spared = view.recovering and not self._command.insist
-        if spared and self._kind.exclusive:
+        must_spare_nodes = view.recovering and not self._command.insist
+        if must_spare_nodes and self._kind.exclusive:
             raise NoTarget(QUORUM_RECOVERING)
         injection = self._kind.plan(self._variant, view, rng)
-        if spared and held_by(injection):
+        if must_spare_nodes and held_by(injection):
             raise NoTarget(QUORUM_RECOVERING)
         return injection
 
     def _record_no_target(self, reason: str) -> None:
         """Records one failure for a series of polls without a target."""
-        if not self._missed:
-            self._missed = True
+        if not self._has_recorded_no_target:
+            self._has_recorded_no_target = True
             self._next_entry(None).fail(f"no-target: {reason}")
 
     def _next_entry(self, injection: Injection | None) -> LoggedAction:
@@ -337,6 +339,7 @@ class FaultLifecycle:
         return self._entry("begin", injection)
 
     async def _begin(self, injection: Injection, entry: LoggedAction) -> bool:
+        """Injects the fault, and undoes it if it has no effect. Returns True if it is now active, or might be."""
         try:
             evidence = await injection.begin(self.fault, self._context.capabilities)
         except ControlError as error:
@@ -353,6 +356,7 @@ class FaultLifecycle:
         return not undone.effective
 
     def _note_traffic(self, evidence: Evidence) -> int | None:
+        """Updates `met_traffic`. Returns how much traffic the fault has affected, or None if that was not counted."""
         if count := affected_traffic(evidence.details):
             self._context.met_traffic.add(self._kind.name)
         return count
@@ -393,10 +397,13 @@ class FaultLifecycle:
             return None
         if self._heal_entry is not None and self._failed_attempt is not None:
             self._record_healing(self._failed_attempt)
-        return f"{self.label}: {self.heal_error or 'it has not ended on ' + (', '.join(self.targets) or 'the cluster')}"
+        where = ", ".join(self.targets) or "the cluster"
+        reason = self.heal_error or f"it has not ended on {where}"
+        return f"{self.label}: {reason}"
 
     def _record_healing(self, evidence: Evidence) -> None:
-        entry, self._heal_entry = self._heal_entry or self._entry("end", self._injection), None
+        entry = self._heal_entry or self._entry("end", self._injection)
+        self._heal_entry = None
         self._note_traffic(evidence)
         if evidence.effective:
             self._injection, self.heal_error = None, None
@@ -417,7 +424,7 @@ class FaultLifecycle:
         return evidence
 
     async def _end_once(self, injection: Injection) -> Evidence:
-        """Makes one attempt. One that another fault has interrupted does not count."""
+        """Makes one attempt to heal the fault. If another fault interrupts the attempt, it is repeated."""
         while True:
             while self._interruptions:
                 await self._interruptions.pop()
@@ -430,8 +437,9 @@ class FaultLifecycle:
 
     def _entry(self, action: str, injection: Injection | None) -> LoggedAction:
         value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._recorded_variant}
-        names_role = self._variant == EXACT or without_leader(self._variant) != self._variant
-        if self._view.group is not None and names_role:
+        # Only a variant that targets the leader or its followers is changed by `without_leader`.
+        may_target_raft_role = self._variant == EXACT or without_leader(self._variant) != self._variant
+        if self._view.group is not None and may_target_raft_role:
             value["group"] = self._view.group
         described: Mapping[str, Any] = injection.describe() if injection is not None and action == "begin" else {}
         value |= {"targets": list(injection.targets) if injection is not None else [], **described}

@@ -2,6 +2,8 @@
 
 It plans faults from its own active faults and the leader that the monitor saw last. Healing trusts neither: it ends
 every fault and then verifies the state of the nodes themselves.
+
+A fault on links is *idle* if it took effect but has met no traffic, like a cut between two followers.
 """
 
 from __future__ import annotations
@@ -95,13 +97,13 @@ class Nemesis:
         leader = leader_of(statuses) or self._random_ready_node(statuses, busy)
         membership = self._capabilities.membership
         exits_on_removal = membership is not None and membership.exits_on_removal
-        if leader not in (None, self._leader):
+        if leader is not None and leader != self._leader:
             self._deposed, self._leader = self._leader, leader
         view = ClusterView(
             tuple(statuses),
-            None if leader in busy else leader,
-            busy,
-            exits_on_removal,
+            leader=None if leader in busy else leader,
+            busy=busy,
+            exits_on_removal=exits_on_removal,
             deposed=self._deposed,
             topology=self._topology,
             versions=self._capabilities.versions,
@@ -205,8 +207,10 @@ class Nemesis:
         try:
             # A simulation finishes its last pass, which costs no real time, so that stored seeds replay unchanged.
             async with nullcontext() if self._simulated else self._world.timeout(deadline_s):
-                while (problems := await self._heal()) and self._world.now() < deadline_ns:
+                problems = await self._heal()
+                while problems and self._world.now() < deadline_ns:
                     await self._world.sleep(HEAL_RETRY_INTERVAL_S)
+                    problems = await self._heal()
         except TimeoutError:
             overdue = [lifecycle.report_overdue() for lifecycle in self._lifecycles.values()]
             problems = list(filter(None, overdue)) or problems
@@ -252,7 +256,9 @@ class Nemesis:
             evidence = await verify()
         except ControlError as error:
             return str(error)
-        return None if evidence.effective else evidence.reason or f"the {name} are not healed"
+        if evidence.effective:
+            return None
+        return evidence.reason or f"the {name} are not healed"
 
     def _verifiers(self) -> dict[str, Callable[[], Awaitable[Evidence]]]:
         capabilities = vars(self._capabilities).items()

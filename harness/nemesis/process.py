@@ -107,7 +107,8 @@ class ProcessFault:
             return KillChild(require_free(node_set(details, "nodes", view), view))
         named = details.get("nodes")
         if not isinstance(named, list | tuple):
-            named = ()  # `node_set` reports that
+            named = ()  # `node_set` reports the wrong type below
+        # A sidecar is not a node, so `node_set` would refuse its name.
         sidecars = tuple(name for name in self.sidecars if name in named)
         if not sidecars:
             return self.injection(require_free(node_set(details, "nodes", view), view))

@@ -1,7 +1,7 @@
 """Chooses the nodes that a fault targets: one node, a minority, the leader, its followers, a majority, or all.
 
-Faults may cost the cluster its quorum on purpose, since always sparing a majority would hide recovery bugs. Groups
-include the leader half of the time, whatever their size, because most bugs involve the leader.
+Faults may cost the cluster its quorum on purpose, since always sparing a majority would hide recovery bugs. A random
+set of nodes includes the leader half of the time, whatever its size, because most bugs involve the leader.
 
 In a sharded system, each fault is planned for one replication group, whose members supply its leader, followers,
 minority or majority.
@@ -57,7 +57,10 @@ def spares_quorum(nodes: Collection[str], view: ClusterView) -> bool:
 def choose_leader(view: ClusterView, rng: Random) -> ClusterView:
     """Chooses which of several leaders a fault is about. Groups that are in use and have a leader come first."""
     if view.groups:
-        ranks = {name: (group.in_use, not view.busy.issuperset(group.leaders)) for name, group in view.groups.items()}
+        ranks = {}
+        for name, group in view.groups.items():
+            has_free_leader = not view.busy.issuperset(group.leaders)
+            ranks[name] = (group.in_use, has_free_leader)
         best = max(ranks.values())
         return view.in_group(rng.choice([name for name, rank in ranks.items() if rank == best]))
     if view.several_leaders:
@@ -133,11 +136,11 @@ def sample_nodes(names: Sequence[str], count: int, leader: str | None, rng: Rand
     picked = rng.sample(list(names), count)
     include_leader = rng.random() < 0.5
     others = [name for name in names if name not in picked]
-    if leader not in names or (leader in picked) == include_leader or (leader in picked and not others):
-        return picked
-    if leader in picked:
+    if include_leader and leader in others:
+        return [str(leader), *picked[1:]]
+    if not include_leader and leader in picked and others:
         return [rng.choice(others) if name == leader else name for name in picked]
-    return [str(leader), *picked[1:]]
+    return picked
 
 
 def log_uniform(rng: Random, low: float, high: float) -> float:

@@ -21,8 +21,8 @@ _MAIN: Final = "import runpy\nrunpy.run_module('raftstorm.harness.on_nodes.{name
 def archive(name: str) -> bytes:
     """Returns a reproducible zip application of the named subpackage and the shared modules."""
     shared = [path for path in _HERE.glob("*.py") if path != Path(__file__)]
-    own = (_HERE / name).glob("*.py")
-    files = {f"{_FOLDER}/{path.relative_to(_HERE)}": path.read_text("utf-8") for path in (*shared, *own)}
+    program = (_HERE / name).glob("*.py")
+    files = {f"{_FOLDER}/{path.relative_to(_HERE)}": path.read_text("utf-8") for path in (*shared, *program)}
     files |= {"raftstorm/__init__.py": "", "raftstorm/harness/__init__.py": "", "__main__.py": _MAIN.format(name=name)}
     packed = io.BytesIO()
     with ZipFile(packed, "w", ZIP_DEFLATED) as zipped:
@@ -34,5 +34,7 @@ def archive(name: str) -> bytes:
 
 
 def _bytecode(path: str, text: str) -> bytes:
-    """Compiling would take most of a short program's time. A node with another Python version uses the source."""
+    """Returns the content of a .pyc file, because compiling would take most of a short program's time.
+
+    A node with another Python version ignores it, and uses the source."""
     return MAGIC_NUMBER + _UNCHECKED_HASH + marshal.dumps(compile(text, path, "exec", dont_inherit=True))

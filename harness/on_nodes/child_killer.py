@@ -26,14 +26,17 @@ def running_processes() -> dict[int, Process]:
     processes = {}
     for stat in Path("/proc").glob("[0-9]*/stat"):
         with suppress(OSError):  # it has just ended
+            # The line is "PID (NAME) STATE PARENT ...", and NAME may itself contain spaces and parentheses.
             name, _, rest = stat.read_text(errors="replace").partition("(")[2].rpartition(")")
             fields = rest.split()
-            if fields and fields[0] not in "ZX":
-                processes[int(stat.parent.name)] = Process(int(fields[1]), name, int(fields[21]))
+            if fields and fields[0] not in "ZX":  # neither a zombie nor dead
+                pid = int(stat.parent.name)
+                processes[pid] = Process(parent=int(fields[1]), name=name, resident_pages=int(fields[21]))
     return processes
 
 
 def leaves(root: int, processes: dict[int, Process]) -> list[int]:
+    """Returns the descendants of `root` that have no children."""
     children = [pid for pid, process in processes.items() if process.parent == root]
     return [leaf for child in children for leaf in leaves(child, processes) or [child]]
 

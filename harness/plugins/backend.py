@@ -99,7 +99,7 @@ class ClusterSpec:
     """A backend that starts servers and waits until they are ready runs `on_start(node, nodes)` while it waits, since
     the system's hooks may be what makes them ready. Other backends ignore it."""
     probe: ClientProbe | None = None
-    """Tries the client on a node's `port`. A backend that finds its topology wrong raises WrongGuess from `up`."""
+    """Tries the client on a node's `port`, to check a guessed topology. If that is wrong, `up` raises WrongGuess."""
 
     def report_removed(self, leftovers: Sequence[str]) -> None:
         if leftovers:
@@ -179,7 +179,8 @@ class Backend:
     has_fixed_addresses = False
     """True if two of its clusters on one machine would need the same addresses."""
     has_guesses = False
-    """True if its cluster may correct the topology. A run then stores `selection` only once the cluster is up."""
+    """True if the backend had to guess part of the topology, such as a client port. Starting the cluster may correct
+    the guesses, so a run then stores `selection` only once the cluster is up."""
 
     def __init__(self, options: Mapping[str, Any], system: System) -> None:
         """Validates the run's options and reads the files that they name. Raises BadInput or CannotRun.

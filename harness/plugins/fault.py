@@ -75,6 +75,7 @@ class ClusterView:
     group: str | None = None
     """The group that the fault is planned for. `leader`, `leaders` and `deposed` then describe that group."""
     key_groups: Mapping[str, str] = field(default_factory=dict, compare=False)
+    """The group of each key that has been looked up."""
     role_leaders: Mapping[str, str] = field(default_factory=dict, compare=False)
     """The leaders of roles without clients. Each is looked up just before a fault that is aimed at its role."""
 
@@ -95,11 +96,12 @@ class ClusterView:
 
     @property
     def tiers(self) -> dict[str, tuple[str, ...]]:
-        """The nodes by role. It is empty if the whole cluster has one role."""
+        """The nodes of each role of the topology, such as "db". It is empty if the whole cluster has one role."""
         roles = {node.name: node.role for node in self.topology or ()}
         if len(set(roles.values())) < 2:
             return {}
-        return {roles[name]: tuple(each for each in self.nodes if roles[each] == roles[name]) for name in self.nodes}
+        in_view = dict.fromkeys(roles[name] for name in self.nodes)
+        return {role: tuple(name for name in self.nodes if roles[name] == role) for role in in_view}
 
     @property
     def quorums(self) -> list[tuple[str, ...]]:
@@ -133,7 +135,9 @@ class ClusterView:
 
     def members_only(self) -> ClusterView:
         """Returns the view of only the nodes in `group`, or this view if it has none of them."""
-        members = set(self.groups[self.group].members if self.group is not None else ()) & set(self.nodes)
+        if self.group is None:
+            return self
+        members = set(self.groups[self.group].members) & set(self.nodes)
         return self.within(members) if members else self
 
     def within(self, nodes: Collection[str]) -> ClusterView:
@@ -170,7 +174,8 @@ SINGLE_TARGETS: Final = ("one", "leader", "deposed", "node", "link")
 
 
 def has_single_target(variant: str) -> bool:
-    return variant.partition(IN_ROLE)[0].rpartition("-")[2] in SINGLE_TARGETS
+    without_role = variant.partition(IN_ROLE)[0]
+    return without_role.rpartition("-")[2] in SINGLE_TARGETS
 
 
 Capability = TypeVar("Capability")
@@ -291,5 +296,5 @@ def stage_of(kind: object) -> int:
 
 
 def is_opt_in(kind: FaultKind) -> bool:
-    """Returns whether a kind runs only if it is named. By default shell faults are, being specific to one system."""
+    """Returns whether a kind runs only if it is named. That is the default for shell faults, which suit one system."""
     return bool(getattr(kind, "opt_in", kind.needs == "shell"))

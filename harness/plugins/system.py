@@ -19,7 +19,8 @@ READY: Final = "ready"
 UNAVAILABLE: Final = "unavailable"
 """The role of a node that accepts connections but does not serve requests."""
 SUPPORTING: Final = "supporting"
-"""The role of a running node whose tier serves no clients. The leader of that tier is not the cluster's leader."""
+"""The role in the status of a running node whose part of the topology, such as a lock service, serves no clients.
+The leader of that part is not the cluster's leader."""
 
 
 PROBE_KEY: Final = "raftstorm-probe"
@@ -34,7 +35,8 @@ def _builtin(value: Any) -> Any:
     if isinstance(value, dict):
         return {_builtin(key): _builtin(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
-        return (list if isinstance(value, list) else tuple)(map(_builtin, value))
+        items = map(_builtin, value)
+        return list(items) if isinstance(value, list) else tuple(items)
     # Unlike int(value) and str(value), these ignore what the subclass overrides.
     for kind, convert in ((int, int.__int__), (str, str.__str__), (float, float.__float__)):
         if isinstance(value, kind):
@@ -111,7 +113,7 @@ class Refused(Definite):
 
 
 class NotLeader(Definite):
-    """The node rejected the request without effect, because only the leader serves it. Most clients then move on."""
+    """The node rejected the request without effect, because only the leader serves it. Most clients switch nodes."""
 
 
 class Indefinite(Exception):

@@ -128,7 +128,7 @@ def parse_selection(entries: Iterable[str]) -> tuple[list[Selector], list[str]]:
         match = _ENTRY.fullmatch(entry)
         role, names, suffix = match.groups() if match else (None, None, None)
         port = int(suffix) if suffix and suffix.isdecimal() else None
-        if names is None or (port or 0) > 65535:
+        if names is None or (port is not None and port > 65535):
             raise BadInput(f"{entry!r} in --services is not of the form NAME, ROLE=NAME+NAME, NAME:PORT or -NAME.")
         selected += [Selector(name, role, clients=bool(suffix), port=port) for name in names.split("+")]
     return selected, left_out

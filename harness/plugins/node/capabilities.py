@@ -213,7 +213,7 @@ class Disks(Protocol):
 
 @runtime_checkable
 class DiskCalls(Protocol):
-    """What `Disks` offer in addition if they see the server's single calls."""
+    """An optional part of `Disks`, for disks that see each of the server's calls."""
 
     async def disturb_call(self, names: Collection[str], outcome: str) -> Evidence:
         """Applies one of `CALL_ACTIONS` to the call that a trigger holds, or else to the next change or sync.
@@ -394,7 +394,9 @@ class Capabilities:
         return None if self.upgrades is None else self.upgrades.versions
 
     def with_power_semantics(self, *, strict: bool, any_byte: bool = False) -> Capabilities:
-        """Returns capabilities whose power failures are strict, if that is wanted and the backend has the choice."""
+        """Returns capabilities whose power failures may lose more than usual, if the backend offers that choice.
+
+        With `strict`, they lose whatever POSIX allows. With only `any_byte`, they may cut a write at any byte."""
         if not isinstance(self.power, PowerSemantics) or not (strict or any_byte):
             return self
         if strict:

@@ -44,8 +44,8 @@ class Layout:
     ports: Mapping[int, int] = field(default_factory=dict, hash=False)
     """Maps the system's standard port numbers to the ports that the server must listen on."""
     supporting_ports: Sequence[int] | None = None
-    """None unless the node's role serves no clients. Then the system's `status` is not called for the node, which is
-    ready once its server listens on one of these ports or, if there are none, has connected to something."""
+    """Set only if the node's role serves no clients. The system's `status` is not called for such a node. It is ready
+    once its server listens on one of these ports or, if there are none, has connected to something."""
     data_optional: bool = False
     """True if the server may well have written nothing to its disk, so that a power failure only kills it."""
     stands_for_pid_1: bool = False
@@ -111,7 +111,11 @@ class DeclaredPorts:
 
         The main ports use the layout's client and peer ports. Others come from `allocate`, or else keep their
         declared number if it is free."""
-        ports = dict.fromkeys(self.peer[:1], layout.peer_port) | dict.fromkeys(self.client[:1], layout.client_port)
+        ports = {}
+        if self.peer:
+            ports[self.peer[0]] = layout.peer_port
+        if self.client:  # if one port is the main one of both kinds, it becomes the client port
+            ports[self.client[0]] = layout.client_port
         for port in (*self.client, *self.peer):
             if port not in ports:
                 taken = {layout.client_port, layout.peer_port, *ports.values()}
