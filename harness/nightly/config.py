@@ -1,4 +1,8 @@
-"""Reads and validates a nightly configuration before anything runs (docs/reference/nightly-reference.md)."""
+"""Reads and validates a nightly configuration before anything runs (docs/reference/nightly-reference.md).
+
+Each [[cell]] *table* expands to one or more cells: the table kv may become kv/kill and kv/pause. The *canary* is a cell
+with a deliberate bug, which shows that the night can find failures.
+"""
 
 from __future__ import annotations
 
@@ -45,6 +49,7 @@ REAL_CANARY_RUNS: Final = 3
 NUMBERS: Final = "numbers"
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,59}")
 _QUOTED: Final = re.compile(r"'([^']+)'|--([a-z][a-z-]*)")
+"""Matches the keys that an error message mentions, as 'key' or --key, so that their line can be found."""
 
 TIMEOUT_S: Final = 60.0
 _SHELL_PREFIX: Final = re.compile(r"^/bin/sh: (?:(?:line )?\d+: )?")
@@ -147,14 +152,15 @@ def read_config(
     requirements = Requirements(folder)
     for number, table in enumerate(tables):
         with _errors_at(file, "[[cell]]", number):
-            name, options, own = _read_table(table, {CANARY, *names})
+            name, options, cell_settings = _read_table(table, {CANARY, *names})
             names.append(name)
-            if prefixes and not any(name.startswith(each) or each.startswith(f"{name}/") for each in prefixes):
+            may_be_selected = any(name.startswith(prefix) or prefix.startswith(f"{name}/") for prefix in prefixes)
+            if prefixes and not may_be_selected:
                 continue
-            if reason := requirements.unmet(own.requires):
+            if reason := requirements.unmet(cell_settings.requires):
                 skipped[name] = reason
             else:
-                cells += _expand(name, options, own, folder, settings)
+                cells += _expand(name, options, cell_settings, folder, settings)
     cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
         selected = {name for prefix in prefixes for name in _select(file, prefix, cells, names, skipped)}
@@ -206,7 +212,9 @@ def _read_settings(file: TomlFile) -> Settings:
 def _cell_options(
     table: Mapping[str, Any], what: str, left_out: str = "", others: Sequence[str] = ()
 ) -> dict[str, Any]:
-    """Returns a table's options by key. The matrix options stay as they are, since their lists mean alternatives."""
+    """Returns a table's options by key. The matrix options stay as they are, since their lists mean alternatives.
+
+    `what` names the table in errors. It may not have the option `left_out`, but may have the keys in `others`."""
     names = [option.name for option in OPTIONS.values() if option.name != left_out] + [*others]
     check_names({OPTIONS[name].name if name in OPTIONS else name: None for name in table}, names, what)
     table = {name: value for name, value in table.items() if name not in others}
@@ -226,24 +234,26 @@ def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, di
     return name, options, msgspec.convert(table, CellSettings)
 
 
-def _expand(name: str, options: Mapping[str, Any], own: CellSettings, folder: Path, settings: Settings) -> list[Cell]:
+def _expand(name: str, options: Mapping[str, Any], table: CellSettings, folder: Path, settings: Settings) -> list[Cell]:
     """Returns the cells of one table."""
-    patterns = [*filter(None, (own.expected, *own.tolerated))]
-    if own.experiment is not None:
-        options = _inherit(load_file(str(folder.absolute() / own.experiment)), options)
+    patterns = [*filter(None, (table.expected, *table.tolerated))]
+    if table.experiment is not None:
+        options = _inherit(load_file(str(folder.absolute() / table.experiment)), options)
     options = {**options, "expected": [*patterns, *settings.expected]}
-    build = locate_build(own.build, options, folder) if own.build else None
-    server = options.pop("server", None) if build else None  # it does not exist yet
-    if own.explore is None:
+    build = locate_build(table.build, options, folder) if table.build else None
+    # An executable that is still to be built would fail validation, so it is put back afterwards.
+    server = options.pop("server", None) if build else None
+    if table.explore is None:
         cells = [*expand_cells(name, options, folder, settings.seeds)]
     else:
-        cells = [search_cell(name, options, folder, durations.parse_duration(own.explore))]
+        cells = [search_cell(name, options, folder, durations.parse_duration(table.explore))]
     built = {} if server is None else {"server": str(folder / str(server))}
     cells = [
-        replace(cell, experiment=replace_fields(cell.experiment, **built), expectation=own.expectation, build=build)
+        replace(cell, experiment=replace_fields(cell.experiment, **built), expectation=table.expectation, build=build)
         for cell in cells
     ]
-    # Earlier releases accepted any top-level name, so for those the summary makes the suggestion.
+    # Earlier releases accepted any name in the top-level `expected`, so a misspelt one only gets a hint in the summary.
+    # Of those patterns, only the ones with "containing" are checked here.
     patterns += [pattern for pattern in settings.expected if split_pattern(pattern)[1] is not None]
     if cells[0].experiment.simulated:
         for pattern in patterns:
@@ -257,7 +267,8 @@ def _inherit(experiment: dict[str, Any], options: Mapping[str, Any]) -> dict[str
     # A list in an experiment means all of its items at once, and in a cell one at a time.
     experiment |= {key: [experiment[key]] for key in MATRIX_OPTIONS if key in experiment}
     if isinstance(options.get(PARAM), Mapping):
-        parameters = dict(each.partition("=")[::2] for each in experiment.pop(PARAM, ()))
+        inherited = (setting.partition("=") for setting in experiment.pop(PARAM, ()))
+        parameters = {name: value for name, _, value in inherited}
         options = {**options, PARAM: parameters | options[PARAM]}
     return override(experiment, options)
 
@@ -285,7 +296,7 @@ def _errors_at(file: TomlFile, header: str = "", number: int = 0) -> Iterator[No
         reason = describe_validation_error(error).split(" - at ")[0]
     except BadInput as error:
         reason = str(error)
-    keys = [word for pair in _QUOTED.findall(reason) for word in pair if word]
+    keys = [quoted or flag for quoted, flag in _QUOTED.findall(reason)]
     table = f"{header} {number + 1}" if header.startswith("[[") else header
     location = f"{table}{file.line_suffix(header, number, keys)}".strip()
     if not header:
@@ -293,14 +304,11 @@ def _errors_at(file: TomlFile, header: str = "", number: int = 0) -> Iterator[No
     raise BadInput(f"{file} is invalid at {location}: {reason[0].lower()}{with_final_period(reason[1:])}")
 
 
-# Checks a cell's `requires`: shell commands that show whether the programs it needs are present.
-#
-# Only a requirement that the cell states can skip it. Any other missing program remains an error, so that a broken
-# setup does not pass.
-
-
 class Requirements:
-    """Runs each distinct command once, in the directory of the configuration."""
+    """Checks the cells' `requires`: shell commands that show whether the programs that a cell needs are present.
+
+    Each distinct command runs once, in the directory of the configuration. A cell is skipped only for a requirement
+    that it states. Any other missing program remains an error, so that a broken setup does not pass."""
 
     def __init__(self, folder: Path) -> None:
         self._folder = folder

@@ -36,7 +36,7 @@ from raftstorm.results.storage.store import RunFolder, make_folder, write_atomic
 POLL_INTERVAL_S: Final = 0.05
 CHECKOUTS: Final = ".checkouts"
 MAX_UNTRACKED_BYTES: Final = 50_000_000
-"""A larger untracked file or directory is taken for build output, and is not copied."""
+"""A larger untracked file or directory is assumed to be build output, and is not copied."""
 NOT_COPIED: Final = ("pyvenv.cfg", "CACHEDIR.TAG", ".git")
 """These files mark a virtual environment, a cache and another repository."""
 
@@ -92,15 +92,15 @@ def temporary_checkout(run: PlannedRun, commit: str) -> Iterator[Path]:
         checkout = export_commit(source, commit, folder / "tree", left_out=results)
         if checkout is None:
             raise BadInput(f"the repository does not have the commit {commit[:SHORT]}")
-        moved = relocate(run, checkout).experiment
-        copied = executable_of(moved) if run.tested.build else None
-        if copied and not is_tracked(copied):
-            copied.unlink()  # it is the working tree's executable, which the build might consider up to date
+        relocated = relocate(run, checkout).experiment
+        build_output = executable_of(relocated) if run.tested.build else None
+        if build_output and not is_tracked(build_output):
+            build_output.unlink()  # it was copied from the working tree, and the build might consider it up to date
         try:
             yield checkout
         finally:
             if run.experiment.compose:
-                _remove_images(moved)
+                _remove_images(relocated)
 
 
 @contextmanager
@@ -122,7 +122,7 @@ def remove_abandoned_checkouts(results: Path) -> None:
         with suppress(OSError), ExitStack() as stack:
             lock = os.open(folder, os.O_RDONLY)
             stack.callback(os.close, lock)
-            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)  # raises if a session is still using the checkout
             shutil.rmtree(folder, ignore_errors=True)
 
 
@@ -164,7 +164,8 @@ def _relocate_compose(file: Path, overrides: Sequence[str], root: Path, checkout
     from raftstorm.harness.backends.compose.cli import resolve
 
     if not file.resolve().is_relative_to(root):
-        text = msgspec.json.encode(resolve(str(file), overrides=overrides)[0]).decode().replace("$", "$$")
+        resolved = resolve(str(file), overrides=overrides)[0]
+        text = msgspec.json.encode(resolved).decode().replace("$", "$$")  # Compose must not expand variables again
         copy = checkout / ".git" / "compose.json"
         copy.write_text(text.replace(f'"{root}"', f'"{checkout}"').replace(f"{root}/", f"{checkout}/"), "utf-8")
         return {"compose": str(copy), "compose_override": ()}
@@ -210,7 +211,8 @@ def _copy_untracked(root: Path, target: Path, left_out: Path | None) -> None:
     """Copies files such as .env, secrets and certificates."""
     for name in untracked_paths(root):
         if left_out is None or not left_out.is_relative_to(root / name):
-            with suppress(OSError):  # if the system needs it, the failing commit fails differently in its checkout
+            # If the system needs a file that cannot be copied, that shows when the checkout is tested.
+            with suppress(OSError):
                 for path in _small_tree(root / name):
                     _copy(path, target / path.relative_to(root))
 
@@ -235,9 +237,9 @@ def _copy(source: Path, target: Path) -> None:
         return
     target.parent.mkdir(parents=True, exist_ok=True)
     if source.is_symlink() or source.is_file():
-        shutil.copy2(source, target, follow_symlinks=False)  # its age tells `make` to build it again
+        shutil.copy2(source, target, follow_symlinks=False)  # keeps the old time, so that `make` rebuilds the file
     elif source.is_dir():
         target.mkdir()
         shutil.copymode(source, target)
-    with suppress(OSError):  # only root may
+    with suppress(OSError):  # only root may change the owner
         os.lchown(target, source.lstat().st_uid, source.lstat().st_gid)

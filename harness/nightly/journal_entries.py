@@ -30,7 +30,7 @@ from raftstorm.results.storage.stored_verdict import AVAILABILITY, decode_verdic
 from raftstorm.results.storage.untrusted_values import plain
 
 STARVED_MS: Final = 100.0
-"""Above this scheduling lag, timings are meaningless and missed heartbeats are not the nodes' fault."""
+"""Above this scheduling lag a run is *starved*: timings mean nothing, and the nodes are not to blame for timeouts."""
 MAX_REASON_LENGTH: Final = 1200
 START_FAILURES: Final = {"build": "build-fails", "start": "server-does-not-start", "ready": "server-is-not-ready"}
 """The kind of failure for each stage of `StartFailed`."""
@@ -58,7 +58,7 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
         reasons += [error] if error else [f"{each['checker']}: {each['reason']}" for each in unknown]
     metadata, stored = {"options": {"system": run.tested.system}}, decode_verdict(verdict)
     groups = failure_groups(metadata, stored)
-    circumstances = []
+    circumstances = []  # pairs of a failure's primary symptom and what it came after
     for position, symptom in signatures(metadata, stored).items():
         circumstance = narrowest(circumstances_of(stored.anomalies[position]))
         if circumstance and any(group.primary == symptom for group in groups):
@@ -79,12 +79,12 @@ def _as_one_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> Sequ
     if not bug.trigger:  # the schedule is not from a search
         return groups
     symptoms = {schedule.failure.symptom, *schedule.produced}
-    own = [group for group in groups if not group.primary.pattern and group.primary.symptom in symptoms]
-    if not own:
+    of_bug = [group for group in groups if not group.primary.pattern and group.primary.symptom in symptoms]
+    if not of_bug:
         return groups
-    example = next((group for group in own if group.primary.has_name_of(bug)), own[0])
+    example = next((group for group in of_bug if group.primary.has_name_of(bug)), of_bug[0])
     named = FailureGroup((msgspec.structs.replace(example.evidence[0], failure=bug),))
-    return [named, *(group for group in groups if group not in own)]
+    return [named, *(group for group in groups if group not in of_bug)]
 
 
 def _has_assertions(result: Mapping[str, Any]) -> bool:
@@ -105,7 +105,7 @@ def build_failure_entry(run: PlannedRun, error: str, kind: str = "broken-node-so
 
 
 def source_error_entry(run: PlannedRun) -> JournalEntry:
-    """Creates the entry for a run with a `source_error`. That of a build command is its output."""
+    """Creates the entry for a run with a `source_error`. If the cell has a build command, the error is its output."""
     assert run.source_error is not None
     if run.tested.build is None:
         return build_failure_entry(run, run.source_error)

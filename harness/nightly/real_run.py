@@ -92,7 +92,7 @@ def execute_real_run(run: PlannedRun) -> RunResult:
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
     entry = msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
-    return RunResult(entry, child.lag_ms, meter.read(), outcomes, page, tuple(further))
+    return RunResult(entry, child.lag_ms, meter.read(), outcomes, search_page=page, further=tuple(further))
 
 
 def _arguments(run: PlannedRun) -> list[str]:
@@ -110,7 +110,7 @@ def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
 
 
 def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
-    """Creates a search that holds the cell's record, and returns the command that continues it."""
+    """Creates a search with the runs of earlier nights (search_record.py), and returns the command that resumes it."""
     options = _given_options(run, search)
     settings = SearchSettings(
         options=options, first_seed=run.seed, real=True, version=run.tested.raftstorm, max_jobs=search.jobs
@@ -143,9 +143,11 @@ def _search_folder(run: PlannedRun) -> Path:
 
 
 def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.Outcome]) -> list[JournalEntry]:
-    """A search that found something counts as the runs that it kept, which move to the planned directory."""
+    """Returns the entries of a finished search, and deletes its directory.
+
+    A search that found something has an entry for each run that it kept. Those runs move to the planned directory."""
     try:
-        if child.exit_code not in VERDICT_EXIT_CODES:  # its only run may show why the servers do not start
+        if child.exit_code not in VERDICT_EXIT_CODES:  # the search's first run may show why the servers do not start
             if file := min(_search_folder(run).glob("**/run.json"), default=None):
                 file.parent.rename(run.folder)
             return [_read_entry(run, child)]
@@ -191,7 +193,8 @@ def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> Chi
             wake_s = time.monotonic() + POLL_INTERVAL_S
             time.sleep(POLL_INTERVAL_S)
             lags_ms.append(1000 * (time.monotonic() - wake_s))
-        return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), sorted(lags_ms)[int(0.99 * len(lags_ms))])
+        lag_p99_ms = sorted(lags_ms)[int(0.99 * len(lags_ms))]
+        return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), lag_p99_ms)
 
 
 def _abort(process: subprocess.Popen[bytes]) -> None:
@@ -229,7 +232,7 @@ def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.
 
 
 def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> PlannedRun:
-    """Adds what only the run could find out. Its commit may be that of a copy, on a worker."""
+    """Adds the version that the run has recorded. The recorded commit is ignored, since a worker runs from a copy."""
     recorded = {name: mapping(metadata.get("tested")).get(name) for name in ("version", "digest", "built")}
     return replace(run, tested=msgspec.structs.replace(run.tested, **recorded))
 

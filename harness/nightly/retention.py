@@ -44,4 +44,6 @@ def remove_expired(folders: Sequence[Path], retention: Retention, now: datetime 
 
 def _has_expired(entry: JournalEntry, retention: Retention, now: datetime) -> bool:
     period = retention.valid if entry.outcome is Outcome.VALID else retention.failing
-    return period == NUMBERS or now - datetime.fromisoformat(entry.ended) > timedelta(seconds=parse_duration(period))
+    if period == NUMBERS:  # only the journal entry is kept
+        return True
+    return now - datetime.fromisoformat(entry.ended) > timedelta(seconds=parse_duration(period))

@@ -43,9 +43,12 @@ class Scheduler:
         self._keep_valid = keep_valid
         self._canary_found = False
         self._reproduced: set[str] = set()
+        """The cells that have shown the failure that they expect."""
         self._started: dict[str, bool] = {}
+        """For each cell with a verdict, whether its system has started in any run."""
         self._seen_failures: set[tuple[str, ...]] = set()
         self._stored_failures: set[tuple[str, ...]] = set()
+        """The failures for which the directory of a simulated run has been kept."""
         self._awaiting_retry: dict[tuple[str, int], JournalEntry] = {}
         for entry in store.entries:
             self._track(entry)
@@ -82,6 +85,7 @@ class Scheduler:
                 self._record(entry)
 
     def _drain(self, queue: deque[PlannedRun], reserve_s: float) -> None:
+        """Removes runs from `queue` and executes them, until none is left that is needed and fits into the time."""
         while first := self._next_run(queue, reserve_s):  # the last runs of a batch may queue retries
             for run, entry in self._runners.run(self._take(queue, reserve_s), simulated=first.is_simulated):
                 may_be_chance = entry.outcome in RETRIED or (entry.build_failed and not run.is_simulated)
@@ -96,6 +100,7 @@ class Scheduler:
                     self._record(entry)
 
     def _is_stored(self, entry: JournalEntry) -> bool:
+        """Returns True if other runs have been kept for all of this entry's failures."""
         is_first_reproduction = entry.expected and entry.cell not in self._reproduced
         return not is_first_reproduction and _failure_keys(entry) <= self._stored_failures
 
@@ -117,13 +122,17 @@ class Scheduler:
             return None
         available_s = self._progress.time_left_s() - reserve_s
         ended = self._reproduced | {cell for cell, started in self._started.items() if not started}
-        needed = (run for run in queue if not (self._canary_found if run.canary else run.cell in ended))
-        return next((run for run in needed if min_duration_s(run.experiment) <= available_s), None)
+        for run in queue:
+            is_needed = not self._canary_found if run.canary else run.cell not in ended
+            if is_needed and min_duration_s(run.experiment) <= available_s:
+                return run
+        return None
 
     def _record(self, entry: JournalEntry) -> None:
         self._store.add(entry)
         self._awaiting_retry.pop(run_id(entry), None)
-        if not entry.canary and (_failure_keys(entry) - self._seen_failures or entry.outcome in RETRIED):
+        new_failures = _failure_keys(entry) - self._seen_failures
+        if not entry.canary and (new_failures or entry.outcome in RETRIED):
             details = "; ".join(group.title for group in entry.groups) or entry.reason
             self._progress.echo(f"{entry.outcome}: {entry.cell}, seed {entry.seed}: {details}")
         self._track(entry)

@@ -38,22 +38,40 @@ class KeptRun(NamedTuple):
 
 def kept_runs(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
     """Returns the runs to keep, given tonight's outcomes. Several bugs may have the same run. Raises BadInput."""
+    return [*_runs_of_bugs(store, len(outcomes)), *_runs_of_expected_failures(store, outcomes)]
+
+
+def _runs_of_bugs(store: SearchStore, runs_tonight: int) -> list[KeptRun]:
     bugs = bug_entries(store, [*store.journal.read()])
     titles = {bug.number: bug.group.title for bug in bugs}
     kept: list[KeptRun] = []
-    for bug in bugs:
-        same = titles.get(bug.possibly_same_as or 0, "")
-        covers = tuple(titles[number] for number in bug.also_covers)
-        found = SearchFinding(len(bug.seeds), len(outcomes), bug.trigger, bug.patterns, same, covers)
+    for bug in bugs:  # the worst comes first
+        found = SearchFinding(
+            seen=len(bug.seeds),
+            of=runs_tonight,
+            trigger=bug.trigger,
+            patterns=bug.patterns,
+            possibly_same_as="" if bug.possibly_same_as is None else titles.get(bug.possibly_same_as, ""),
+            also_covers=tuple(titles[number] for number in bug.also_covers),
+        )
         found_in, reduced_run = store.kept_run(bug.found_in), store.kept_run(bug.reduced_run)
         is_worst = not kept
         if found_in and (is_worst or not reduced_run):
             kept.append(KeptRun(found_in, bug, found))
         if reduced_run:
             kept.append(KeptRun(reduced_run, bug, found, bug.schedule))
-    covered: set[tuple[str, str]] = set()  # pairs of a pattern and a circumstance
+    return kept
+
+
+def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
+    """Returns the first stored run for each pair of an `--expected` pattern and a circumstance."""
+    kept = []
+    covered: set[tuple[str, str]] = set()
     for outcome in outcomes:
-        shown = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
+        shown = set()
+        for finding in outcome.expected:
+            pattern = finding.expected
+            shown |= {(pattern, narrowest(circumstances)) for circumstances in finding.after}
         if shown - covered and store.kept_run(store.run_name(outcome)):
             kept.append(KeptRun(store.run_path(outcome)))
             covered |= shown
@@ -62,13 +80,13 @@ def kept_runs(store: SearchStore, outcomes: Sequence[Outcome]) -> list[KeptRun]:
 
 def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
     """Narrows the entry of a stored run to what it was kept for."""
-    if kept.bug is None:
+    if kept.bug is None:  # only its expected failures remain, which are those that a pattern covers
         return replace(
             stored,
-            failures=tuple(each for each in stored.failures if each.failure.pattern),
-            circumstances=tuple((failure, name) for failure, name in stored.circumstances if failure.pattern),
+            failures=tuple(observed for observed in stored.failures if observed.failure.pattern),
+            circumstances=tuple((failure, after) for failure, after in stored.circumstances if failure.pattern),
         )
-    system = stored.tested.system
+    system = stored.tested.system  # a night's failures name their system, and those of a search do not
     evidence = [replace(each, failure=replace(each.failure, system=system)) for each in kept.bug.evidence]
     group = FailureGroup(tuple(evidence))
     schedule = kept.schedule and kept.schedule.of_system(system)
@@ -86,5 +104,10 @@ def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
 
 def still_failing(entries: Sequence[JournalEntry], cell: str) -> tuple[ShortSchedule, ...]:
     """Returns the schedules that searches of a cell have reduced, and that have shown their bug tonight."""
-    schedules = ((entry, entry.schedule) for entry in entries if entry.cell == cell and entry.schedule)
-    return tuple(schedule for entry, schedule in schedules if schedule.recipe and entry.shows(schedule.group))
+    schedules = []
+    for entry in entries:
+        if entry.cell == cell and entry.schedule:
+            is_from_search = bool(entry.schedule.recipe)  # only a search stores this description of a schedule
+            if is_from_search and entry.shows(entry.schedule.group):
+                schedules.append(entry.schedule)
+    return tuple(schedules)

@@ -1,7 +1,8 @@
 """Lets a search cell continue where the last night ended.
 
-Only the outcomes of its runs are carried over. The options and the code are always today's, so a record from a CI cache
-needs no trust. It lies beside the night's journals, with their suffix, so that whatever keeps them keeps it too.
+A cell's *record* is a file with the outcomes of its earlier runs. Nothing else is carried over. The options and the
+code are always today's, so a record from a CI cache needs no trust. The record lies beside the night's journals and has
+their suffix, so that a CI job that keeps the journals keeps the record too.
 """
 
 from __future__ import annotations
@@ -34,10 +35,12 @@ def load_record(run: PlannedRun) -> tuple[Outcome, ...]:
 
 def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     """Adds outcomes to the record, without their failures, which would count against every later version."""
-    outcomes = [_without_failures(each) for each in (*load_record(run), *new) if each.reach or not _has_failed(each)]
+    # A failed run is only worth keeping if its `reach` says what it has tried.
+    useful = [outcome for outcome in (*load_record(run), *new) if outcome.reach or not _has_failed(outcome)]
+    outcomes = [_without_failures(outcome) for outcome in useful]
     if len(outcomes) > MAX_OUTCOMES:
-        oldest = len(outcomes) - MAX_OUTCOMES + 1
-        outcomes = [_combine(outcomes[:oldest]), *outcomes[oldest:]]
+        to_combine = len(outcomes) - MAX_OUTCOMES + 1
+        outcomes = [_combine(outcomes[:to_combine]), *outcomes[to_combine:]]
     kept = (msgspec.structs.replace(each, number=number) for number, each in enumerate(outcomes))
     write_atomically(run.result_folder / _file_name(run), msgspec.json.Encoder().encode_lines(kept))
 
@@ -47,14 +50,14 @@ def _has_failed(outcome: Outcome) -> bool:
 
 
 def _without_failures(outcome: Outcome) -> Outcome:
-    """What a failing run has tried still counts. As a verdict, it is no better than unknown."""
+    """Turns a failed run into an unknown one, so that what it has tried still counts but its failures do not."""
     if not _has_failed(outcome):
         return outcome
     return msgspec.structs.replace(outcome, verdict=Verdict.UNKNOWN, findings=(), error=None)
 
 
 def _combine(outcomes: list[Outcome]) -> Outcome:
-    """Returns the last of these outcomes, with the episodes and items that any of them has tried."""
+    """Returns the last of these outcomes, with the episodes and triggers that any of them has tried."""
     runs = [each.reach for each in outcomes if each.reach]
     if not runs:
         return outcomes[-1]
@@ -67,7 +70,7 @@ def _combine(outcomes: list[Outcome]) -> Outcome:
 
 
 def remove_older_records(folder: Path) -> None:
-    """Deletes the records that those of a nightly result replace."""
+    """Deletes the earlier nights' copies of each record in the nightly result `folder`."""
     for record in folder.glob(PATTERN):
         for path in _copies(folder.parent, record.name):
             if path.parent.name < folder.name:
@@ -79,7 +82,7 @@ def _copies(results: Path, name: str) -> list[Path]:
 
 
 def _file_name(run: PlannedRun) -> str:
-    """A search with other workloads, faults or parameters starts afresh."""
+    """Returns the name of a cell's record. It changes with the workloads, faults or parameters, to start afresh."""
     experiment = run.experiment
     identity = msgspec.json.encode([run.cell, experiment.workload, experiment.nemesis, experiment.param])
     return PATTERN.replace("*", sha256(identity).hexdigest()[:12])

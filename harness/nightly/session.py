@@ -1,4 +1,12 @@
-"""One invocation of `raftstorm nightly`: run the matrix, then investigate what failed or became slower."""
+"""One invocation of `raftstorm nightly`: run the matrix, then investigate what failed or became slower.
+
+Further runs decide whether an earlier failure is fixed, or has come back. They are journaled as runs of their cells.
+
+A simulation is deterministic, so the seeds that failed are *replayed*: if one still fails, so does the nightly run.
+That they pass is not enough, because any code change can alter what a seed does. *Confirmations* with new seeds then
+supply the missing evidence. A failure on real nodes is shrunk to a *short schedule* instead, which is replayed every
+night, also after the fix.
+"""
 
 from __future__ import annotations
 
@@ -66,6 +74,7 @@ def run_session(
         progress.begin("running")
         scheduler.run(planned, reserve_s)
 
+        # Investigate, in the time that was reserved.
         scheduler.run(plan_replays(read_result(store.folder), earlier, planned))
         _replay_short_schedules(store, earlier, planned, scheduler, progress)
         _find_short_schedules(store, earlier, planned, settings, progress)
@@ -78,6 +87,7 @@ def run_session(
             # The build of an older commit may have replaced an image or a file outside its checkout.
             _build_cells(planned, replace(progress, budget_s=inf, interrupted=lambda: False))
 
+        # Any time that is left goes back to the matrix, and then to confirming fixes.
         progress.begin("running")
         scheduler.run(planned)
         if confirmations := plan_confirmations(read_result(store.folder), earlier, planned, store.manifest.seed):
@@ -107,7 +117,7 @@ def _replay_short_schedules(
     for template, schedule in short_schedules(earlier, planned):
         progress.begin(f"replaying {schedule.group.title}")
         needed = clean_runs_needed(schedule.failed, schedule.runs)
-        for _ in range(2 * needed):
+        for _ in range(2 * needed):  # some replays may be inconclusive
             replays = [entry for entry in store.entries if entry.replays(schedule.group)]
             is_decided = any(entry.shows(schedule.group) or entry.outcome is Outcome.HARNESS for entry in replays)
             if is_decided or sum(entry.could_show(schedule.group) for entry in replays) >= needed:
@@ -127,9 +137,10 @@ def _find_short_schedules(
     for failure in compare_results(result, earlier, settings.expected).failures:
         group = failure.group
         failing = [entry for entry in result.runs if entry.shows(group) and not entry.build_failed]
-        if failure.expected or progress.should_stop() or any(each.simulated or each.replays(group) for each in failing):
+        is_reproducible = any(each.simulated or each.replays(group) for each in failing)
+        if failure.expected or is_reproducible or progress.should_stop():
             continue
-        # `shrink` keeps the first failure of a run.
+        # `shrink` preserves only the first failure of a run, so it needs a stored run in which this one is first.
         if entry := next((each for each in failing if each.run and group.matches(each.groups[0])), None):
             progress.begin(f"shrinking {group.title}")
             run = further_run(templates[entry.cell], store.entries, planned)
@@ -140,15 +151,6 @@ def _find_short_schedules(
             else:
                 progress.echo(f"shrunk {group.title} to {shrunk.schedule}")
                 store.add(shrunk)
-
-
-# Plans the runs that decide whether an earlier failure is fixed, or has come back.
-#
-# A simulation is deterministic, so the seeds that failed are replayed: if one still fails, so does the nightly run.
-# That they pass is not enough, because any code change can alter what a seed does. New seeds then supply the missing
-# evidence. A failure on real nodes has a short schedule instead, which is replayed every night, also after the fix.
-#
-# All these runs are journaled as further runs of their cells.
 
 
 def plan_replays(
@@ -169,7 +171,8 @@ def short_schedules(
     latest: list[tuple[PlannedRun, ShortSchedule]] = []
     entries = [entry for result in results for entry in result.runs]
     for entry in reversed(entries):
-        if entry.schedule and entry.cell in templates and not any(entry.replays(each.group) for _, each in latest):
+        has_later_schedule = any(entry.replays(schedule.group) for _, schedule in latest)
+        if entry.schedule and entry.cell in templates and not has_later_schedule:
             latest.append((templates[entry.cell], entry.schedule))
     return latest
 

@@ -61,7 +61,8 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     minutes = min(MAX_MINUTES_PER_RUN, progress.time_left_s() / 60)
     child = _run_shrink(RunFolder(folder / entry.run), target, minutes, progress)
     remaining = failure_groups(target.run(), target.verdict() or {}) if child.exit_code == 0 else []
-    if not all(any(map(group.matches, remaining)) for group in entry.groups):
+    lost = [group for group in entry.groups if not any(map(group.matches, remaining))]
+    if lost:
         reason = _why_not_shrunk(child) if child.exit_code != 0 else "the shrunk run lacks one of its failures"
         return msgspec.structs.replace(entry, shrink_error=reason)
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
@@ -125,9 +126,9 @@ def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:
 
 def options_of(shrunk: RunFolder, run: PlannedRun) -> dict[str, Any]:
     """Returns the seed of a shrunk run, and its options that differ from those of a cell's run."""
-    own = run.experiment.stored_options()
+    of_cell = run.experiment.stored_options()
     options = msgspec.convert(shrunk.run()["options"], Experiment).stored_options()
-    changed = {name: value for name, value in options.items() if value != own[name]}
+    changed = {name: value for name, value in options.items() if value != of_cell[name]}
     return _schedule_options(changed) | {"seed": options["seed"]}
 
 

@@ -85,19 +85,19 @@ def check_by_workload(
             f"{source} has no operations of a known workload ({', '.join(plugins.names('workload'))}); use "
             "--model to specify the data type to check against."
         )
-    known = _implied_options(history) | _stated_options(expect)
-    if "abandon-delivery" in history.functions and not known["at_least_once"]:
+    known_options = _implied_options(history) | _stated_options(expect)
+    if "abandon-delivery" in history.functions and not known_options["at_least_once"]:
         raise BadInput(f"{source} has abandoned deliveries, so --guarantee exactly-once does not apply.")
     results = []
     with budgets(time_limit_s, len(history.operations), jobs) as budget:
         for workload in used:
-            results += _check_guarantees(workload, history, budget, known, expect)
+            results += _check_guarantees(workload, history, budget, known_options, expect)
         results += _common_results(history, budget)
-    remarks = [unused_level_remark(known.get("isolation"), results), LEFT_OUT if history.nemesis else None]
+    remarks = [unused_level_remark(known_options.get("isolation"), results), LEFT_OUT if history.nemesis else None]
     if any(workload.name == "leases" for workload in used):
         results = [result for result in results if result.checker != "leases: lease-expiry"]
         remarks.append("lease-expiry was left out, because it needs the run's status polls.")
-        if "lease_ttl_s" not in known:
+        if "lease_ttl_s" not in known_options:
             remarks.append("Leases count as 1 s long; --guarantee lease-ttl=SECONDS sets that.")
     results[0].details["remark"] = " ".join(filter(None, remarks))
     return results
@@ -131,10 +131,10 @@ def _stated_options(expect: str | None) -> dict[str, Any]:
 
 
 def _check_guarantees(
-    workload: Workload, history: History, budget: Budgets, known: Mapping[str, Any], expect: str | None
+    workload: Workload, history: History, budget: Budgets, known_options: Mapping[str, Any], expect: str | None
 ) -> list[Result]:
-    """Checks one workload, and withholds the verdict if it depends on a guarantee that is not among `known`."""
-    options = WorkloadOptions(**known)
+    """Checks one workload, and withholds the verdict if it depends on a guarantee that is not in `known_options`."""
+    options = WorkloadOptions(**known_options)
     results = _check_read_modes(workload, history, budget, options)
     verdict = verdict_of(results)
     if verdict is Verdict.VALID:
@@ -142,11 +142,12 @@ def _check_guarantees(
     for field, guarantee in GUARANTEES.items():
         weakest = replace(options, **_stated_options(guarantee.weakest))
         is_irrelevant = workload.checkers(weakest) == workload.checkers(options)
-        if field in known or is_irrelevant:
+        if field in known_options or is_irrelevant:
             continue
         weakest_results = _check_read_modes(workload, history, budget, weakest)
         if verdict_of(weakest_results) is not verdict:
-            first_failed = [each for each in results if each.verdict is not Verdict.VALID][:1]
+            # The question is asked only once, in place of the first result that did not pass.
+            first_failed = [result for result in results if result.verdict is not Verdict.VALID][:1]
             return withhold(first_failed or results, _ask_for_guarantee(guarantee, results, expect))
         if verdict is Verdict.INVALID:
             results = weakest_results  # only these anomalies hold whatever the system guarantees
@@ -192,7 +193,8 @@ def _check_read_modes(workload: Workload, history: History, budget: Budgets, opt
     modes = _read_modes(workload, operations)
     main_modes = _read_modes(workload, _without_final_reads(operations))
     checkers = [workload.checkers(replace(options, read_mode=mode)) for mode in modes]
-    if len(main_modes) == 1 or all(each == checkers[0] for each in checkers):
+    modes_share_checkers = all(of_mode == checkers[0] for of_mode in checkers)
+    if len(main_modes) == 1 or modes_share_checkers:
         return check_workload(workload, replace(options, read_mode=main_modes[0]), Recording(history), budget)
     results = []
     for mode in modes:

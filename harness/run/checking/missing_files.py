@@ -3,6 +3,8 @@
 When a run ends, `evidence` in run.json records the size of each file that checkers read, or null if it could not be
 collected. A file that is later missing or shorter makes the verdict unknown. Older runs without these sizes are checked
 against their node list and end time.
+
+This module also defines `RunMetadata`, the typed form of the parts of run.json that checking reads.
 """
 
 from __future__ import annotations
@@ -41,7 +43,7 @@ _GAVE_UP: Final = re.compile(
 )
 
 NEWLINE: Final = 1
-"""An editor may have removed the last newline; the line is complete without it."""
+"""A file may be this many bytes short, because an editor may have removed its last newline."""
 
 
 class Phase(msgspec.Struct):
@@ -110,7 +112,7 @@ class RunMetadata(msgspec.Struct):
         return next((phase for phase in reversed(self.phases) if phase.name == name and phase.end is not None), None)
 
     def outline(self, experiment: Experiment) -> RunOutline | None:
-        """Returns None if the main phase did not end."""
+        """Returns what the checks of coverage and recovery need to know, or None if the main phase did not end."""
         main, reads = self.phase("main"), self.phase(READS_PHASE) or self.phase("final reads")
         if main is None or main.end is None:
             return None
@@ -133,7 +135,9 @@ class RunMetadata(msgspec.Struct):
         return None if gave_up is None else RecoveryTerms(float(gave_up[1]))
 
     def _steps(self, experiment: Experiment) -> list[PlannedStep]:
-        """An error or a violation that ends a run early decides its verdict, so the steps after it do not."""
+        """Returns the run's planned steps, such as the final restart.
+
+        If an error or a violation ended the run early, that decides the verdict, so the missed steps are harmless."""
         ended_early = self.trouble is not None or bool(self.simulation and self.simulation.findings)
         if self.steps is not None:
             return [
@@ -143,9 +147,10 @@ class RunMetadata(msgspec.Struct):
                 for step in self.steps
             ]
         # Releases before 0.4.0 recorded no steps, but their phases show whether a requested restart took place.
-        if not experiment.final_restart or self.simulation or ended_early or self.interrupted or self.phase(PHASE):
-            return []
-        return [PlannedStep(PHASE, skipped="--final-restart was given, but not every node had caught up")]
+        was_restart_due = experiment.final_restart and not (self.simulation or ended_early or self.interrupted)
+        if was_restart_due and self.phase(PHASE) is None:
+            return [PlannedStep(PHASE, skipped="--final-restart was given, but not every node had caught up")]
+        return []
 
 
 def parse_metadata(run: Mapping[str, Any]) -> RunMetadata:
@@ -198,6 +203,7 @@ def _gaps(
     if metadata.evidence is not None:
         yield from _truncated_files(folder, metadata.evidence)
         return
+    # An older run has recorded no file sizes.
     if folder.history_path.is_file() and damage is None and metadata.trouble is None:
         yield from _truncated_history(metadata, recording)
     yield from _missing_node_files(metadata, recording)
@@ -205,10 +211,10 @@ def _gaps(
         yield from _truncated_traces(recording)
 
 
-def _truncated_files(folder: RunFolder, known: Mapping[str, int | None]) -> Iterator[str]:
-    for file, size in file_sizes(folder, known).items():
-        expected = known[file]
-        if size is None and file != HISTORY:
+def _truncated_files(folder: RunFolder, recorded_sizes: Mapping[str, int | None]) -> Iterator[str]:
+    for file, size in file_sizes(folder, recorded_sizes).items():
+        expected = recorded_sizes[file]
+        if size is None and file != HISTORY:  # the caller reports a missing history
             yield f"{file} is missing" if expected is not None else f"{file} could not be collected"
         elif size is not None and expected is not None and size < expected - NEWLINE:
             yield f"{file} holds {size:,} of {expected:,} bytes"
@@ -236,9 +242,9 @@ def _missing_node_files(metadata: RunMetadata, recording: Recording) -> Iterator
 
 
 def _truncated_traces(recording: Recording) -> Iterator[str]:
-    ends = {node: trace[-1].get("mono") for node, trace in recording.traces.items() if trace}
-    known = {node: end for node, end in ends.items() if isinstance(end, int)}
-    latest = max(known.values(), default=0)
-    for node, end in known.items():
+    last_times = {node: trace[-1].get("mono") for node, trace in recording.traces.items() if trace}
+    ends = {node: end for node, end in last_times.items() if isinstance(end, int)}
+    latest = max(ends.values(), default=0)
+    for node, end in ends.items():
         if latest - end > MAX_TRACE_LAG_S * NS:
             yield f"nodes/{node}/{TRACE} ends {(latest - end) / NS:.3f} s before the others"

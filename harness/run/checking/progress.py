@@ -7,6 +7,8 @@ an anomaly. `ReplicaLag` does the same for a replica that stays behind its leade
 A final read shows a wrong state only if waiting could not have changed it. While work has stalled or is still being
 done, or when a run was cut short, the final reads are premature, and `settled_recording` hides them from the other
 checkers.
+
+A pause is a *stall* unless some later request has completed. In that case the waiting ones are more likely lost.
 """
 
 from __future__ import annotations
@@ -113,7 +115,7 @@ class ProgressCheck:
         """Returns the limit of a run of release 0.7, which stored it only if it was a parameter.
 
         Otherwise the length of its final reads shows the limit, because it waited that long for missing work."""
-        parameters = dict(setting.partition("=")[::2] for setting in self.settings)
+        parameters = {name: text for name, _, text in (setting.partition("=") for setting in self.settings)}
         value = parameters.get("convergence_timeout_s", "")
         if value.replace(".", "", 1).isdecimal():
             return float(value)
@@ -139,14 +141,14 @@ class ProgressCheck:
     def _stalled_work(self) -> Iterator[Anomaly]:
         """Yields the first pause that outlasted the limit. Lost requests are left to the checker of their set."""
         pauses = [*self._backlog.pauses, *(reads.pause for reads in self._final_reads if reads.pause)]
-        is_complete = not self._backlog.waiting()
-        expired = [pause for pause in pauses if self._has_expired(pause) and (pause.is_stall or is_complete)]
+        nothing_was_lost = not self._backlog.waiting()
+        expired = [pause for pause in pauses if self._has_expired(pause) and (pause.is_stall or nothing_was_lost)]
         if not expired:
             return
         first = min(expired, key=lambda pause: pause.since_ns)
         text = f"{describe_pause(first, self.evidence)} (the limit is {self._limit_s:g} s)"
         if resumption := self._resumption(first):
-            text += f". {resumption}, and nothing was lost" if is_complete else f". {resumption}"
+            text += f". {resumption}, and nothing was lost" if nothing_was_lost else f". {resumption}"
         yield _anomaly(first, text)
 
     def _stalled_replicas(self) -> Iterator[Anomaly]:
@@ -204,7 +206,9 @@ class ProgressCheck:
         """Returns for how long after healing the backlog shrank without a long pause."""
         if any(pause.until_ns > self._main_end_ns for pause in self._backlog.pauses):
             return 0.0
-        return (self._backlog.advanced.earliest - max(self._main_end_ns, self._backlog.quiet.since_ns or 0)) / NS
+        healed_ns = max(self._main_end_ns, self._backlog.quiet.since_ns or 0)
+        last_advance_ns = self._backlog.advanced.earliest
+        return (last_advance_ns - healed_ns) / NS
 
 
 def _anomaly(pause: Pause, text: str) -> Anomaly:

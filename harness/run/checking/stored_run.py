@@ -97,13 +97,13 @@ def check_run(
     began = time.monotonic()
     run = folder.run() if run is None else run
     metadata, experiment = parse_metadata(run), stored_experiment(run, system, plugin, checkers)
-    is_other_level = expect not in (None, experiment.expect)
+    is_other_level = expect is not None and expect != experiment.expect
     if is_other_level:
         experiment = msgspec.structs.replace(experiment, expect=expect)
     history, damage = _history(folder, metadata)
     statuses, exits = folder.statuses(), mappings(run.get("exits"))
     recording = Recording(history, folder.traces(), folder.logs(), experiment.fault_kinds, statuses, exits)
-    stored = _StoredRun(folder, run, metadata, experiment, recording, damage)
+    stored = _StoredRun(folder, run, metadata, experiment, recording=recording, damage=damage)
 
     results = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)
     verdict = _explain(stored, results, _build_verdict(stored, results, began))
@@ -131,6 +131,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
     if outline is not None and outline.recovery is not None:
         progress = ProgressCheck(recording, outline, _evidence(stored), parse_options(stored.run).param)
 
+    # The checkers must not see final reads that came while accepted work was still being done.
     settled = recording if progress is None else progress.settled_recording()
     results = run_checkers(stored.experiment, settled, simulation, time_limit_s, jobs)
     if metadata.states is not None:
@@ -139,7 +140,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
         results.append(check_assertions(assertions, recording.history.nemesis))
     missing = check_completeness(folder, metadata, recorded_backend(stored.run), stored.recording, stored.damage)
     if metadata.exits is not None:
-        if missing is not None:  # past the end of a truncated history, a kill cannot be told from a crash
+        if missing is not None:  # past the end of a truncated history, a kill looks like a crash
             trusted_until_ns = recording.history.events[-1].time if recording.history.events else 0
         exits = [each for each in metadata.exits if each.time <= trusted_until_ns]
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
@@ -165,11 +166,11 @@ def _with_recovery(
     crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
     if unrecovered := check_final_recovery(recording, outline, max_recovery_s, crashed):
         results = [*results, unrecovered]
-    advanced = progress.result(has_crashed=bool(crashed)) if progress else None
-    if advanced is None:
+    of_progress = progress.result(has_crashed=bool(crashed)) if progress else None
+    if of_progress is None:
         return results
     # An unknown result comes first, because it says why the checkers of the workloads could not decide.
-    return [advanced, *results] if advanced.verdict is Verdict.UNKNOWN else [*results, advanced]
+    return [of_progress, *results] if of_progress.verdict is Verdict.UNKNOWN else [*results, of_progress]
 
 
 def _build_verdict(stored: _StoredRun, results: Sequence[Result], began: float) -> dict[str, Any]:
@@ -203,7 +204,8 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
         remarks.append(unused_level)
     verdict = with_causes(verdict, evidence)
     cannot_restart = any(cause.circumstance == CANNOT_RESTART for cause in decode_verdict(verdict).causes)
-    if experiment.compose is not None and not cannot_restart:  # no server does that by design
+    # The advice says how to declare an exit that is by design. Being unable to restart never is.
+    if experiment.compose is not None and not cannot_restart:
         remarks += exit_advice(results)
     if remarks:
         verdict = verdict | {"remark": " ".join(remarks)}
@@ -272,8 +274,9 @@ def stored_experiment(
     experiment = parse_options(run)
     if system is not None or plugin or checkers:
         named: dict[str, Any] = {"system": system or OPTIONS["system"].default, "plugin": plugin, "checker": checkers}
-        select_plugins(named)
-        for name in named["checker"]:  # before a stand-in hides a misspelling
+        select_plugins(named)  # rewrites `named`, so that it refers to plug-ins by name
+        # A misspelt checker must fail here, because `with_recorded_system` substitutes a stand-in for an unknown one.
+        for name in named["checker"]:
             plugins.load("checker", name)
         locations = (*named["plugin"], *experiment.plugin)
         experiment = msgspec.structs.replace(experiment, system=system or experiment.system, plugin=locations)
@@ -378,8 +381,8 @@ def workload_results(
 
 def check_workload(workload: Workload, options: WorkloadOptions, recording: Recording, budget: Budgets) -> list[Result]:
     """Runs a workload's checkers on its own operations. Runs and history files both take this path."""
-    own = replace(recording, history=filter_history(recording.history, workload.owns))
-    results = runner.run_checkers(workload.checkers(options), own, budget, time.monotonic)
+    of_workload = replace(recording, history=filter_history(recording.history, workload.owns))
+    results = runner.run_checkers(workload.checkers(options), of_workload, budget, time.monotonic)
     for result in results:
         result.checker = f"{workload.name}: {result.checker}"
     return results

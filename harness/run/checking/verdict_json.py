@@ -19,8 +19,8 @@ def verdict_object(
 ) -> dict[str, Any]:
     """Returns verdict.json without its causes.
 
-    `findings` say what the run tested, and what it left untested. Such a gap makes the verdict unknown, unless it is
-    marked as harmless."""
+    Each of the `findings` is either a string that says what the run tested, or a `Gap` that says what it left untested.
+    A gap makes the verdict unknown, unless it is marked as harmless."""
     gaps = [*(finding for finding in findings if isinstance(finding, Gap)), *warnings_of(results)]
     if reason := " ".join(gap.text for gap in gaps if not gap.harmless):
         results = [*results, Result(checker="coverage", verdict=Verdict.UNKNOWN, reason=reason)]

@@ -35,7 +35,8 @@ DRIFT_BOUND: Final = 10.0
 class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_fields=True, rename="kebab"):
     """The options of `raftstorm run`. `loading.read_plan` validates them and resolves keywords such as "all".
 
-    Fields are named as in run.json, which keeps the names of the first release."""
+    Fields are named as in run.json, which keeps the names of the first release. Where the flag has been renamed since,
+    the option's `name` has the current one: `steered` is --interactive, and `expect` is --guarantee."""
 
     # fmt: off
     workload: Annotated[tuple[str, ...], Option(
@@ -349,7 +350,9 @@ def to_flags(experiment: Experiment, left_out: Sequence[str] = ()) -> list[str]:
 
 def run_command(experiment: Experiment, left_out: Sequence[str] = ()) -> str:
     """Returns the command line that repeats one run of a batch."""
-    left_out = (*BOOKKEEPING_OPTIONS, *(() if experiment.simulated else ("swarm",)), *left_out)
+    left_out = (*BOOKKEEPING_OPTIONS, *left_out)
+    if not experiment.simulated:
+        left_out = (*left_out, "swarm")
     return shlex.join(["raftstorm", "run", *to_flags(experiment, left_out)])
 
 
@@ -367,7 +370,9 @@ def option_flags(option: Option, value: Any) -> list[str]:
 def parse_concurrency(text: str, nodes: int) -> int:
     """Parses a process count: "20" means 20, and "2n" means two per node. Raises BadInput."""
     match = re.fullmatch(r"(\d+)(n?)", text.strip())
-    count = int(match[1]) * (nodes if match[2] else 1) if match else 0
+    count = int(match[1]) if match else 0
+    if match and match[2]:
+        count *= nodes
     if not 1 <= count <= MAX_PROCESSES:
         raise BadInput(
             f"Invalid concurrency {text!r}: give a number from 1 to {MAX_PROCESSES}, or a multiple "

@@ -6,6 +6,9 @@ options file uses the names of the flags:
     workload = ["register"]
     nemesis = ["partition", "clock"]
     time-limit = "2m"
+
+An option's *key* is what run.json calls it, and may differ from its flag: "steered" is --interactive, and "expect" is
+--guarantee. A plug-in's *location* is a reference such as FILE.py:NAME.
 """
 
 from __future__ import annotations
@@ -67,7 +70,7 @@ def load_file(path: str) -> dict[str, Any]:
 
 
 def normalize(options: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns options by key, with shorthands converted. They may have any of their names. Raises BadInput."""
+    """Returns the options by key, with shorthands converted. Each may be given by flag or by key. Raises BadInput."""
     names: dict[str, str] = {}
     for name in options:
         key = _find_option(name).key
@@ -105,28 +108,35 @@ def build_experiment(*layers: Mapping[str, Any]) -> Experiment:
 def read_plan(*layers: Mapping[str, Any]) -> Plan:
     """Merges layers of options, later ones winning, into a plan. Raises BadInput for invalid options."""
     options = _merge(layers)
-    if options.get("param"):
+    if options.get("param"):  # the parameters of a stored run have their secrets masked
         options["param"] = [known_secrets().reveal(str(setting)) for setting in options["param"]]
-    names_system = "system" in options
+    is_system_given = "system" in options
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
-    system = select_plugins(options)
-    if names_system:
-        if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
-            options["workload"] = workloads
-        options.setdefault("read-mode", default_read_mode(system))
-        options.setdefault("expect", traits(system).isolation)
+    system = select_plugins(options)  # this also rewrites `options`
+    if is_system_given:
+        for key, default in _defaults_of(system, options).items():
+            options.setdefault(key, default)
     try:
         experiment = _decode(options)
     except BadInput as error:
         raise BadInput(f"The experiment is invalid: {error}") from error
     backend_class = load_backend(experiment.cluster, experiment.compose)
     check(experiment, backend_class, system)
-    size = experiment.nodes if "nodes" in options else None
-    return _resolve(experiment, backend_class(msgspec.to_builtins(experiment) | {"nodes": size}, system))
+    size = experiment.nodes if "nodes" in options else None  # with None, the backend decides
+    backend = backend_class(msgspec.to_builtins(experiment) | {"nodes": size}, system)
+    return _resolve(experiment, backend)
+
+
+def _defaults_of(system: System, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the defaults that a system declares. They replace those of `Experiment`, which suit the bundled node."""
+    defaults: dict[str, Any] = {}
+    if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
+        defaults["workload"] = workloads
+    return defaults | {"read-mode": default_read_mode(system), "expect": traits(system).isolation}
 
 
 def override(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
-    """Merges two layers of options. Parameters are overridden one by one."""
+    """Merges two layers of options. Their lists of parameters are joined, and the last setting of a name counts."""
     merged = {**options, **overrides}
     settings = [options.get("param"), overrides.get("param")]
     if all(settings):
@@ -135,27 +145,31 @@ def override(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[s
 
 
 def select_plugins(options: dict[str, Any]) -> System:
-    """Loads the system and the run's own plug-ins, and rewrites normalized options to refer to those by name.
+    """Loads the system and the plug-ins in the user's files, and rewrites the normalized `options` in place.
 
-    Their locations move to `plugin`, which is never taken from a stored run. Raises BadInput."""
+    A workload, fault or checker that is given by its location is replaced with its name. The location moves to the
+    option `plugin`, which is never taken from a stored run. Raises BadInput."""
     try:
         given = _decode({key: options[key] for key in ("system", "param", "plugin", *OWN_PLUGINS) if key in options})
     except BadInput as error:
         raise BadInput(f"The experiment is invalid: {error}") from error
     locations = list(given.plugin)
     for key in OWN_PLUGINS.keys() & options.keys():
+        # `name_of` appends each location that it replaces to `locations`.
         options[key] = [name_of(OWN_PLUGINS[key], entry, locations) for entry in getattr(given, key)]
     options["plugin"] = sorted(set(locations))
     system = select_system(given.system, given.param, options["plugin"])
-    options["param"] = getattr(system, "settings", ())
+    options["param"] = getattr(system, "settings", ())  # the system's validated form of its parameters
     return system
 
 
 def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
     merged: dict[str, Any] = reduce(override, map(normalize, layers), {})
-    if not merged.get("steered"):
+    is_interactive = merged.get("steered")
+    if not is_interactive:
         return merged
-    return {**(STEERED_SIM_DEFAULTS if is_simulator(merged.get("cluster")) else STEERED_DEFAULTS), **merged}
+    defaults = STEERED_SIM_DEFAULTS if is_simulator(merged.get("cluster")) else STEERED_DEFAULTS
+    return {**defaults, **merged}
 
 
 def _resolve(experiment: Experiment, backend: Backend) -> Plan:
@@ -164,6 +178,7 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
     experiment = msgspec.structs.replace(
         experiment,
         nodes=backend.size,
+        # If the backend had to guess which services are nodes, they are filled in only once the cluster is up.
         services=experiment.services if backend.has_guesses else tuple(backend.selection()),
         workload=resolve_workloads(experiment.workload, backend.system),
     )

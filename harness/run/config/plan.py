@@ -131,11 +131,12 @@ def _trigger_actions(kinds: Mapping[str, FaultKind], script: Script | None, back
     """Returns the kinds of fault that a run's triggers start. Raises BadInput if the backend cannot run a trigger."""
     names = [name for name, kind in kinds.items() if is_triggered(kind)]
     if script is None:
-        return action_kinds([None] * len(names), simulated=backend.simulated)
+        return action_kinds([None] * len(names), simulated=backend.simulated)  # None stands for a random trigger
     triggers = [fault for fault in script.faults if fault.kind in names]
     if not backend.simulated:
         for fault in triggers:
-            if sum(other.at_s <= fault.at_s < other.until_s for other in triggers) > MAX_ARMED:
+            armed = [other for other in triggers if other.at_s <= fault.at_s < other.until_s]
+            if len(armed) > MAX_ARMED:
                 raise BadInput(f"The schedule has more than {MAX_ARMED} triggers at {fault.at_s:g} s: remove some.")
     return action_kinds([fault.exact for fault in triggers], simulated=backend.simulated)
 
@@ -148,7 +149,7 @@ def read_topology(backend: Backend) -> Topology:
         raise BadInput(f"The topology must list the nodes {', '.join(names)}, not {', '.join(topology.names)}.")
     commands, roles = traits(system).leader_commands, sorted({node.role for node in topology})
     for role in commands:
-        if role not in roles and not backend.other_services():  # otherwise, it may have been left out
+        if role not in roles and not backend.other_services():  # the role may be a service that is not a node
             raise plugins.unknown("role in leader_commands", role, roles)
     return with_role_leaders(topology, commands)
 
@@ -180,4 +181,5 @@ def optional_capabilities(experiment: Experiment, backend: Backend, limitations:
 
 def node_names(experiment: Experiment) -> list[str]:
     """Returns the names of a simulated or compose run's nodes, for callers that have no plan."""
-    return [entry.name for entry in parse_selection(experiment.services)[0]] or numbered_nodes(experiment.nodes)
+    selected, _ = parse_selection(experiment.services)
+    return [entry.name for entry in selected] or numbered_nodes(experiment.nodes)

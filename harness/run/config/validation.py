@@ -126,7 +126,8 @@ def _check_sync_delay(experiment: Experiment, backend: Backend) -> None:
     if backend.simulated or POWER.needs not in backend.capabilities:
         raise BadInput(f"--sync-delay needs faulty disks, which --cluster {experiment.cluster} does not mount.")
     limitation = backend.limitations().get(POWER.needs)
-    if reason := backend.unavailable().get(POWER.needs) or (limitation and limitation.reason):
+    reason = backend.unavailable().get(POWER.needs) or (limitation.reason if limitation else None)
+    if reason:
         raise BadInput(f"--sync-delay needs the disks that power faults use: {reason}.")
 
 

@@ -95,7 +95,7 @@ def _taken_away(leaders: set[str], fault: Mapping[str, Any]) -> set[str]:
     """Returns the leaders that a fault takes away. The targets of a partition are the nodes on all of its sides."""
     hit = leaders.intersection(fault.get("targets", ()))
     if len(hit) > 1 and len(sides := fault.get("groups", ())) > 1:
-        largest_side = max(reversed(sides), key=len)
+        largest_side = max(reversed(sides), key=len)  # of equally large sides, the last counts as the one that stays
         return hit.difference(largest_side)
     return hit
 
@@ -111,8 +111,8 @@ class ConditionalSchedule:
 
     `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
 
-    With `has_background_work`, a change of the load between faults waits for that too. A burst would otherwise pile up
-    behind a worker that is starting or stuck."""
+    With `has_background_work`, a change of the load between faults also waits for `recovers`. A burst would otherwise
+    pile up behind a worker that is starting or stuck."""
 
     def __init__(
         self,
@@ -183,11 +183,12 @@ class ConditionalSchedule:
     async def _wait_to_begin(self, condition: Condition) -> bool:
         """Waits for a fault's condition. Returns False if a node is stuck, and the schedule should end.
 
-        The next failover or restart would often cure it, and hide the bug."""
+        If the schedule went on, its next failover or restart would often cure that node, and hide the bug."""
         if condition.all_nodes and condition.timeout_s is None and not await self._has_recovered():
             return False  # the condition itself would wait for that node forever
         holds = await self._wait_for(condition)
-        is_outage = not holds and condition.writes > 0 and self._ending.issuperset(self._active)  # without a fault
+        all_faults_are_ending = self._ending.issuperset(self._active)
+        is_outage = not holds and condition.writes > 0 and all_faults_are_ending  # no fault explains the lack of writes
         if (condition.all_nodes or is_outage) and not await self._has_recovered():
             return False
         if is_outage:
@@ -195,10 +196,12 @@ class ConditionalSchedule:
         return True
 
     async def _has_recovered(self) -> bool:
-        """Waits for the silent nodes, unless a fault is still active or may yet be triggered."""
+        """Waits for the nodes that do not serve, and returns False if one stays so.
+
+        While a fault is still active or may yet be triggered, it returns True at once."""
         if self._recovers is None or self._begun or self._injecting or not self._ending.issuperset(self._active):
             return True
-        await self._wait_for(Condition())
+        await self._wait_for(Condition())  # an empty condition only waits for the faults to be healed
         return await self._recovers()
 
     async def _begin(self, command: Begin) -> None:
@@ -221,11 +224,12 @@ class ConditionalSchedule:
                 return
 
     async def _end(self, command: End, condition: Condition) -> None:
-        has_failed = command.fault in self._leaders_before and command.fault not in self._active
+        # `_begin` has waited for every fault in `_leaders_before`, so one that is not active could not be injected.
+        injection_failed = command.fault in self._leaders_before and command.fault not in self._active
         if condition.fired:
             while await self._wait_for_step(command.fault, condition.timeout_s):
                 pass
-        if not has_failed:
+        if not injection_failed:
             await self._wait_for(condition, command.fault)
         self._send(command)
 
@@ -248,6 +252,7 @@ class ConditionalSchedule:
         return True
 
     def _is_awaited(self, fault: str) -> bool:
+        """Returns whether a fault is being injected, and the schedule has not yet given up waiting for that."""
         return self._world.now() < self._injecting.get(fault, 0)
 
     def _holds(self, condition: Condition, fault: str) -> bool:
@@ -256,13 +261,13 @@ class ConditionalSchedule:
         if self._stalls.served_share(self._world.now()) < condition.served_share:
             return False
         details = self._active.get(fault, {})
-        before = _in_group(self._leaders_before.get(fault, set()), details) if condition.new_leader else set()
-        deposed = _taken_away({node for _, node in before}, details)
+        old_leaders = _in_group(self._leaders_before.get(fault, set()), details) if condition.new_leader else set()
+        deposed = _taken_away({node for _, node in old_leaders}, details)
         # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
         writes = sum(count for node, count in self._progress.writes.items() if node not in deposed)
         if writes < condition.writes:
             return False
-        has_failed_over = not before or _has_successor(before, _in_group(self._leaders(), details), deposed)
+        has_failed_over = not old_leaders or _has_successor(old_leaders, _in_group(self._leaders(), details), deposed)
         if has_failed_over and (not condition.all_nodes or self._is_whole()):
             return True
         self._monitor.poll_faster(2 * FAST_INTERVAL_S)  # only a status is missing now
@@ -278,6 +283,7 @@ class ConditionalSchedule:
         }
 
     def _is_whole(self) -> bool:
+        """Returns whether all nodes serve again, and have applied what was committed when a fault last changed."""
         since_ns = self._progress.since_ns
         if not all(self._serves(name, since_ns) for name in self._members) or not self._monitor.is_ready():
             return False
