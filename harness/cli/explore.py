@@ -44,10 +44,10 @@ from raftstorm.results.storage.replay_command import explicit_options
 DEFAULT_MINUTES: Final = 10.0
 REAL_NODE_OPTIONS: Final = frozenset({"system", "compose", "cluster", "server", "inventory", "image"})
 """Any of these, or a file, selects real nodes."""
-_SEARCH_WIDE_OPTIONS: Final = ("seed", "runs", "name", "results")
+OWN_OPTIONS: Final = ("seed", "runs", "name", "results")
 """The options of a run that apply to the search as a whole."""
 NOT_OFFERED: Final = frozenset(
-    {*_SEARCH_WIDE_OPTIONS, "schedule", "keep", "steered", "unattended", "opens", "fork", "focus", "simulator-version"}
+    {*OWN_OPTIONS, "schedule", "keep", "steered", "unattended", "opens", "fork", "focus", "simulator-version"}
 )
 """The options that the user cannot pass on to the runs, by their stored keys: "steered" is --interactive, and so on."""
 VARIES: Final = "varies between runs"
@@ -116,7 +116,7 @@ def explore(
     occurred), 3 could not run, 130 interrupted before anything failed.
     """
     given = override(load_file(experiment) if experiment else {}, normalize(given_options(flags)))
-    search_wide = {key: given.pop(key, None) for key in _SEARCH_WIDE_OPTIONS}
+    search_wide = {key: given.pop(key, None) for key in OWN_OPTIONS}
     runs = search_wide.pop("runs")
     require_positive(minutes=minutes, runs=runs, jobs=jobs)
     if workers is not None:

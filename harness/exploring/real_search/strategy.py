@@ -151,7 +151,7 @@ class RealStrategy:
                 for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), numbers):
                     self._outcomes.append(outcome)
                     yield trial, outcome
-            elif not paused_for_reduction:  # if the reduction is no longer due, the runs resume
+            elif not paused_for_reduction:  # the runs have ended for lack of time or of seeds
                 return
 
     def _due(self) -> Due | None:
