@@ -115,7 +115,8 @@ async def read_exits(node: Node, now: Callable[[], int], *, skip: int = 0) -> li
 async def kill_server(node: Node) -> None:
     """Kills the server if it is running, and waits until it is gone. Raises ControlError."""
     kill = 'kill -KILL "$pid" 2>/dev/null; sleep 0.05'
-    await run_checked(node, "kill the server", f'while pid=$({_pid_command(node)}) && [ -n "$pid" ]; do {kill}; done')
+    is_running = f'pid=$( {_pid_command(node)} ) && [ -n "$pid" ]'
+    await run_checked(node, "kill the server", f"while {is_running}; do {kill}; done")
 
 
 async def remove_data(node: Node) -> dict[str, Any]:
@@ -131,7 +132,9 @@ async def remove_data(node: Node) -> dict[str, Any]:
 
 
 def _pid_command(node: Node) -> str:
-    return f"sh {shlex.join([f'{node.layout.tools}/node-pid', node.layout.state])}"
+    """This is the most frequent command, so it reads the script in a subshell instead of starting a program."""
+    script = shlex.quote(f"{node.layout.tools}/node-pid")
+    return f"(set -- {shlex.quote(node.layout.state)}; . {script})"
 
 
 def log_path(node: Node) -> str:

@@ -68,6 +68,8 @@ class ComposeCluster(DockerCluster):
     `image` is the node image, used for the helper container that holds each node's namespaces. Unlike in other
     backends, `up` also starts the servers."""
 
+    runs_only_own_commands = True
+
     def __init__(
         self,
         name: str,

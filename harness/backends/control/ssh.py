@@ -1,4 +1,4 @@
-"""Controls a node over one persistent SSH connection, with a channel per command.
+"""Controls a node over one persistent SSH connection, with a channel per command or with reusable shells.
 
 paramiko blocks, so it runs in a thread pool. A channel opens in 1-2 ms, while a new connection or `docker exec` takes
 100 ms. After a disconnect the next command reconnects; the interrupted one is not retried, as it may have run.
@@ -33,6 +33,7 @@ from raftstorm.harness.backends.control.ssh_login import (
     connect_and_log_in,
     seconds_left,
 )
+from raftstorm.harness.backends.control.ssh_shell import ReusableShell
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.shell.execution import atomic_write_command
@@ -55,10 +56,14 @@ logging.getLogger(LOG).setLevel(logging.CRITICAL)
 
 
 class SshControl:
-    """A `Control` over SSH. It connects on first use."""
+    """A `Control` over SSH. It connects on first use.
 
-    def __init__(self, endpoint: Endpoint, *, threads: int = THREADS) -> None:
+    `reuse_shells` makes commands without input cheaper, but restricts them (ssh_shell.py)."""
+
+    def __init__(self, endpoint: Endpoint, *, threads: int = THREADS, reuse_shells: bool = False) -> None:
         self._endpoint = endpoint
+        self._reuse_shells = reuse_shells
+        self._idle_shells: list[ReusableShell] = []
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix=f"ssh-{endpoint.name}")
         self._opening = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-open-{endpoint.name}")
         """A separate pool for opening channels, which cannot be cancelled."""
@@ -133,6 +138,8 @@ class SshControl:
     def _run(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
         deadline = time.monotonic() + timeout_s
         try:
+            if self._reuse_shells and not data:
+                return self._run_in_shell(command, deadline)
             with self._channel(deadline) as channel:
                 channel.exec_command(self._shell(command, data))
                 if data:
@@ -142,6 +149,25 @@ class SshControl:
                 return _exit_code(channel), stdout, stderr
         except TimeoutError as error:
             raise self._error(f"`{_short(command)}` timed out after {timeout_s:g} s") from error
+
+    def _run_in_shell(self, command: str, deadline: float) -> tuple[int, bytes, bytes]:
+        shell = self._idle_shell() or ReusableShell(self._open(self._connected(deadline), deadline))
+        try:
+            with abort_at_deadline(lambda: _close(shell.channel), deadline):
+                result = shell.run(command)
+        except BaseException:
+            _close(shell.channel)
+            raise
+        self._idle_shells.append(shell)
+        return result
+
+    def _idle_shell(self) -> ReusableShell | None:
+        """Takes a shell that no other thread is using. Those of a broken connection are dropped."""
+        with suppress(IndexError):
+            while not (shell := self._idle_shells.pop()).is_open:
+                _close(shell.channel)
+            return shell
+        return None
 
     def _upload(self, path: str, data: bytes) -> None:
         deadline = time.monotonic() + FILE_TIMEOUT_S

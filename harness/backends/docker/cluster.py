@@ -92,6 +92,9 @@ class NodeSpec:
 class DockerCluster(Cluster):
     """Nodes in containers. `keep` protects them from the next run's cleanup; `faulty_disks` enables disk faults."""
 
+    runs_only_own_commands = False
+    """False if a system's installation and start commands run in the nodes' containers too."""
+
     def __init__(
         self,
         name: str,
@@ -286,7 +289,7 @@ class DockerCluster(Cluster):
             raise _exited_error(self.client, container, name)
         self._add_routes(container, spec.aliases)
         endpoint = Endpoint(name, self._host, published_port(container, SSH_PORT), (host_key,), (client_key,))
-        self._controls[name] = SshControl(endpoint, threads=CONTROL_CHANNELS)
+        self._controls[name] = SshControl(endpoint, threads=CONTROL_CHANNELS, reuse_shells=self.runs_only_own_commands)
         return Node(
             name=name,
             host=self._host,

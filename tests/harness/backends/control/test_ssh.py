@@ -22,6 +22,40 @@ Use = Callable[[SshControl], Awaitable[None]]
 
 
 @pytest.mark.docker
+def test_reusable_shells(node_image: str, monkeypatch) -> None:
+    monkeypatch.setattr(DockerCluster, "runs_only_own_commands", True)
+
+    async def main() -> None:
+        cluster = DockerCluster(f"test-{uuid4().hex[:8]}", ["n1"], image=node_image)
+        try:
+            await cluster.up()
+            for use in (commands_in_one_shell, files, time_limits, broken_connection, closing):
+                await use(cluster.nodes[0].control)
+        finally:
+            await cluster.down()
+
+    asyncio.run(main())
+
+
+async def commands_in_one_shell(control: SshControl) -> None:
+    shell = await control.run("echo $$")
+    for command, finished in (
+        ("echo out; echo err >&2; exit 3", CommandResult(3, "out\n", "err\n")),
+        ("printf 1; printf 2 >&2; exec false", CommandResult(1, "1", "2")),
+        ("cat", CommandResult(0, "", "")),
+        ("cd /tmp; x=1; set -e; echo 'two\nlines' # a comment", CommandResult(0, "two\nlines\n", "")),
+        ("false; echo $PWD$x", CommandResult(0, "/root\n", "")),
+        ("head -c 3000000 /dev/zero | tr '\\0' e >&2; echo out", CommandResult(0, "out\n", "e" * 3_000_000)),
+    ):
+        assert await control.run(command) == finished, command
+    assert (await control.run("echo 'unfinished")).exit_code == 2
+    assert await control.run("echo $$") == shell
+    with pytest.raises(ControlError, match="broke"):
+        await control.run("kill -9 $$")
+    assert await control.run("echo $$") != shell
+
+
+@pytest.mark.docker
 def test_control(node_image: str) -> None:
     """The checks share one container, since starting it takes longer than all of them."""
 
