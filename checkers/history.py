@@ -33,7 +33,7 @@ LARGE_BYTES: Final = 1 << 22
 
 @dataclass(frozen=True)
 class Rival:
-    """Another plausible reading of a file. It must give the same verdict."""
+    """Another plausible reading of a file, that is, another way to interpret it. It must give the same verdict."""
 
     read: Callable[[], History]
     advice: str
@@ -52,6 +52,7 @@ class Option(NamedTuple):
     lenient: bool = False
     """True if a pass with the choice's first option stands, so that this one is tried only to explain an anomaly."""
     likeliest: bool = False
+    """True if the data favors this option, so that it is moved to the front."""
 
 
 class Choice(NamedTuple):
@@ -91,7 +92,7 @@ class History:
     conflicting_times: Sequence[int] = ()
     """The recorded timestamp of each event, if they contradict the order of the events (see timestamp_order.py)."""
     split_clients: Mapping[int, int] = field(default_factory=dict)
-    """Process -> the client that it continues, if equal timestamps hide a client's order (timestamp_order.py)."""
+    """The same as `clients` if equal timestamps hide some client's order, and otherwise empty (timestamp_order.py)."""
     mapping: Mapping[str, list[str]] = field(default_factory=dict)
     """The entries of --map that describe how the file was read. Empty for history.jsonl."""
     doubt: str = ""
@@ -102,12 +103,12 @@ class History:
     readings: Readings | None = None
     """Set for a file whose meaning is not defined by its format."""
     clients: Mapping[int, int] = field(default_factory=dict)
-    """Process -> the client that it continues, as in `split_clients` or because its operations overlap."""
+    """Process -> its client, for each process that was split off a client whose operations tie or overlap in time."""
 
     def annotated(self, **fields: Any) -> History:
         """Returns a copy of the history with different metadata, reusing the operations that are already paired."""
         copy = replace(self, **fields)
-        vars(copy).update(vars(self) | fields)
+        vars(copy).update(vars(self) | fields)  # copies the values of the cached properties too
         return copy
 
     def with_remark(self, *sentences: str) -> History:
@@ -149,15 +150,15 @@ class History:
 
     @cached_property
     def nemesis(self) -> Sequence[Event]:
-        if (lines := as_lazy_events(self.events)) is not None:
-            return tuple(lines.for_process(NEMESIS))
+        if (lazy := as_lazy_events(self.events)) is not None:
+            return tuple(lazy.for_process(NEMESIS))
         return tuple(event for event in self.events if event.process == NEMESIS)
 
     @cached_property
     def read_modes(self) -> Collection[str]:
         """The read modes that occur in the history."""
-        if (lines := as_lazy_events(self.events)) is not None:
-            return {mode for mode in lines.columns.reads.all() if isinstance(mode, str)}
+        if (lazy := as_lazy_events(self.events)) is not None:
+            return {mode for mode in lazy.columns.reads.all() if isinstance(mode, str)}
         return {event.read for event in self.events if event.read is not None}
 
 
@@ -237,7 +238,7 @@ def paused_gc() -> Iterator[None]:
     try:
         yield
     finally:
-        if gc.get_freeze_count() == 0:
+        if gc.get_freeze_count() == 0:  # otherwise `unfreeze` would undo the program's own freeze
             gc.freeze()
             gc.unfreeze()
         if was_on:

@@ -141,18 +141,22 @@ def check_all(
 ) -> list[Result]:
     """Like `check`, but returns a separate result for reads in weaker modes (see catalog/read_modes.py)."""
     checker = checker_for(model, initial=initial, expect=expect)
-    zero = history.readings.zero if history.readings and model.ignore_nil_reads and initial is DEFAULT else None
+    zero = None  # 0 or "", if a register's reads return that for a missing key
+    if history.readings and model.ignore_nil_reads and initial is DEFAULT:
+        zero = history.readings.zero
     initial = model.initial if initial is DEFAULT else initial
     _reject_unsupported(history, model)
     if model.functions:  # a custom model interprets the input itself
         validate_transactions(history)
-    booleans = model.boolean_checker is not None and has_false_response(history, model.booleans)
-    if model.boolean_checker is not None and booleans:
+    uses_booleans = model.boolean_checker is not None and has_false_response(history, model.booleans)
+    if model.boolean_checker is not None and uses_booleans:
         checker = model.boolean_checker(initial)
     model_budget = budget()  # shared by all interpretations of an ambiguous file
 
     def check_once(candidate: History) -> list[Result]:
-        strong, weak = _normalize(_zero_as_nil(candidate, zero), model, booleans), None
+        """Checks one interpretation of the file. Reads in weak modes are split off, and get their own result."""
+        strong = _normalize(_zero_as_nil(candidate, zero), model, uses_booleans)
+        weak = None
         if not STRONG_READS.issuperset(strong.read_modes):
             from raftstorm.checkers.catalog.read_modes import split_by_read_mode, weak_read_checker  # slow to import
 
@@ -187,7 +191,7 @@ def _handling_empty_results(model: Model, initial: Any, check: Check) -> Check:
 
 
 def _check_container(model: Model, initial: Any, check: Check, history: History) -> list[Result]:
-    """Checks a queue or a stack. As after a run, a history in which timeouts excuse many losses is no pass."""
+    """Checks a queue or a stack. The verdict is unknown if many elements may have been lost to timed-out removals."""
     from raftstorm.checkers.catalog.empty_results import check_empty_results
     from raftstorm.checkers.invariants.total_queue import doubt_excuses  # slow to import
 
@@ -219,9 +223,9 @@ def _has_reads(model: Model) -> bool:
     return model.ignore_nil_reads or any(f in READS for f in model.functions)
 
 
-def _normalize(history: History, model: Model, booleans: bool) -> History:
+def _normalize(history: History, model: Model, keep_booleans: bool) -> History:
     if not model.raw_responses:
-        history = normalize_responses(history, empty=model.empty, booleans=model.booleans, keep_booleans=booleans)
+        history = normalize_responses(history, empty=model.empty, booleans=model.booleans, keep_booleans=keep_booleans)
     if history.functions.isdisjoint(model.rewrites):
         return history
     events = [event for event in history.events if event.f in model.rewrites]
@@ -233,8 +237,8 @@ def _normalize(history: History, model: Model, booleans: bool) -> History:
 
 def _reject_unsupported(history: History, model: Model) -> None:
     if model.functions and (unknown := history.functions.difference(model.functions, model.rewrites)):
-        unknown = unknown.intersection(model.unsupported) or unknown
-        first = next(operation for operation in history.operations if operation.f in unknown)
+        to_report = unknown.intersection(model.unsupported) or unknown  # prefer those that have specific advice
+        first = next(operation for operation in history.operations if operation.f in to_report)
         why = f"the {model.name} model has no operation {first.f!r}, only {', '.join(model.functions)}"
         advice = model.unsupported.get(first.f, "if it is one of those, rename it with --map f.OPERATION=NAME")
         raise HistoryError(history.line_of(first.invoked), f"{why}: {advice}")
@@ -278,8 +282,7 @@ def load(
     entry = None if model is None else resolve_model(model)
     if entry is not None:
         validate_nil_reads(entry, ignore_nil_reads)
-    custom = entry is not None and not entry.functions
-    elle = not custom and entry is not MODELS["multi-register"]
+    is_custom = entry is not None and not entry.functions
     return read(
         data,
         format,
@@ -287,9 +290,9 @@ def load(
         map=map,
         ignore_nil_reads=ignore_nil_reads,
         keyed=keyed,
-        elle_conventions=elle,
+        elle_conventions=not is_custom and entry is not MODELS["multi-register"],
         strings=None if entry is None else entry is MODELS["kv"],
-        verbatim=custom,
+        verbatim=is_custom,
     )
 
 

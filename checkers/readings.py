@@ -1,8 +1,8 @@
 """Checks a history file under every plausible reading, and gives a verdict only if they agree.
 
-A home-made file can leave choices open: a field may or may not be part of the key, and an error on a read may mean
-"not found". formats/choices.py finds them. A reading is one option of each choice, and a reader returns the history
-with every first option.
+A file in a format such as CSV can leave choices open: a field may or may not be part of the key, and an error on a read
+may mean "not found". formats/choices.py finds them. A *reading* takes one option of each choice. The *first* reading
+takes every first option, and is the history that a reader returns.
 
 A reading under which no read succeeded, or all operations of a kind failed, is implausible and gives no verdict. If the
 first reading is implausible, the verdict is unknown whatever the others say.
@@ -36,8 +36,10 @@ def check_every_reading(history: History, check: Check) -> list[Result]:
     verdict, rival = verdict_of(results), history.rival
     if history.doubt:
         return withhold(results, history.doubt)
+    # An unknown verdict is final, unless it may be due to nil reads or equal timestamps. Its advice may then hold for
+    # the first reading only, so the others are checked too.
     if verdict is Verdict.UNKNOWN and not history.ambiguous_nil and not history.split_clients:
-        return results  # otherwise the reason may be advice that holds for one reading only
+        return results
     if rival is not None and verdict is not Verdict.UNKNOWN:
         is_implied = rival.lenient and verdict is Verdict.VALID
         if not is_implied and verdict_of(check_both_orders(rival.read(), check)) is not verdict:
@@ -53,8 +55,12 @@ def check_every_reading(history: History, check: Check) -> list[Result]:
 
 def open_question(history: History) -> str:
     """Returns what a file leaves open, whether or not a verdict depends on it."""
-    if history.doubt or history.rival or not history.readings or not history.readings.choices:
-        return history.doubt or (history.rival.advice if history.rival else "")
+    if history.doubt:
+        return history.doubt
+    if history.rival:
+        return history.rival.advice
+    if not history.readings or not history.readings.choices:
+        return ""
     choice = history.readings.choices[0]
     answers = (f"{history.readings.option(*option.entries)} if {option.meaning}" for option in choice.options)
     return f"its meaning depends on {choice.subject}: pass {', or '.join(answers)}"
@@ -65,9 +71,10 @@ def implausibility(history: History, verdict: Verdict) -> str:
     if verdict is Verdict.VALID and _lacks_reads(history):
         return "no read succeeded"
     for f, outcomes in count(history.operations).items():
-        if f in ("write", "put") and outcomes["fail"] == sum(outcomes.values()) > 1:
+        total = sum(outcomes.values())
+        if f in ("write", "put") and total > 1 and outcomes["fail"] == total:
             return f"every {f} failed"
-        if verdict is Verdict.VALID and f != "crash" and not outcomes["ok"] and sum(outcomes.values()) >= MIN_EVIDENCE:
+        if verdict is Verdict.VALID and f != "crash" and not outcomes["ok"] and total >= MIN_EVIDENCE:
             return f"no {f} succeeded"
     return ""
 
@@ -78,44 +85,48 @@ def _lacks_reads(history: History) -> bool:
 
 
 class _Comparison:
-    """Compares the verdict of the `first` reading with those of the others."""
+    """Compares the verdict of the first reading with those of the others."""
 
-    def __init__(self, readings: Readings, check: Check, first: Verdict) -> None:
+    def __init__(self, readings: Readings, check: Check, first_verdict: Verdict) -> None:
         self._readings, self._choices, self._check = readings, readings.choices, check
         self._first = (0,) * len(self._choices)
-        self._verdicts: dict[Reading, Verdict | None] = {self._first: first}
+        self._first_verdict = first_verdict
+        self._verdicts: dict[Reading, Verdict | None] = {self._first: first_verdict}
 
     def question(self) -> str:
         """Returns the choice on which the verdict depends, with the option for each answer, or "" if there is none."""
-        first = self._verdicts[self._first]
-        needed = [_options_to_check(choice, first) for choice in self._choices]
+        needed = [_options_to_check(choice, self._first_verdict) for choice in self._choices]
         for reading in islice(_nearest_first(needed), MAX_READINGS):
-            if self._verdict(reading) not in (None, first):
+            if self._verdict(reading) not in (None, self._first_verdict):
                 return self._ask(reading)
         if prod(map(len, needed)) <= MAX_READINGS:
             return ""
         option = self._readings.option(*self._entries(self._first))
         subjects = "; ".join(choice.subject for choice in self._choices)
-        return f"the file has too many readings to check ({subjects}): the likeliest is {option} ({first})"
+        return (
+            f"the file has too many readings to check ({subjects}): the likeliest is {option} ({self._first_verdict})"
+        )
 
     def _ask(self, differing: Reading) -> str:
         """Asks about one choice in which the reading differs. An answer's verdict is stated if nothing else is open."""
         at = next(at for at, position in enumerate(differing) if position)
-        choice, answers, is_last = self._choices[at], [], True
+        choice, answers = self._choices[at], []
+        is_decisive = True  # whether each answer to this choice determines the verdict
         for position, option in enumerate(choice.options):
+            # The readings that take this option, with any options of the other choices.
             ranges = [[position] if each is choice else [*range(len(each.options))] for each in self._choices]
             verdicts = {*map(self._verdict, islice(_nearest_first(ranges), MAX_READINGS // 2))} - {None}
             is_settled = len(verdicts) == 1 and prod(map(len, ranges)) <= MAX_READINGS // 2
-            if verdicts:
-                is_last = is_last and is_settled
+            if verdicts:  # otherwise all of those readings are implausible, and the option is not offered
+                is_decisive = is_decisive and is_settled
                 outcome = f" ({verdicts.pop()})" if is_settled else ""
                 answers.append(f"{self._readings.option(*option.entries)} if {option.meaning}{outcome}")
-        if is_last or (first := self._verdicts[self._first]) is Verdict.UNKNOWN:
+        if is_decisive or self._first_verdict is Verdict.UNKNOWN:
             return f"the verdict depends on {choice.subject}: pass {', or '.join(answers)}"
         complete = self._readings.option(*self._entries(self._first))
         return (
             f"the verdict depends on {choice.subject}, among other choices: pass {complete} if all of that is right "
-            f"({first}); to settle only this choice, pass {', or '.join(answers)}"
+            f"({self._first_verdict}); to settle only this choice, pass {', or '.join(answers)}"
         )
 
     def _entries(self, reading: Reading) -> list[str]:
@@ -123,8 +134,9 @@ class _Comparison:
         return [entry for option in options for entry in option.entries]
 
     def _verdict(self, reading: Reading) -> Verdict | None:
-        """Returns None for a reading that is implausible. One that cannot be checked is unknown."""
+        """Returns a reading's verdict: None if it is implausible, and unknown if it cannot be checked."""
         if reading not in self._verdicts:
+            # A lenient option needs no check if the reading is valid with that choice's first option instead.
             lenient = [at for at, taken in enumerate(reading) if taken and self._choices[at].options[taken].lenient]
             implied = any(self._verdict(_with_option(reading, at, 0)) is Verdict.VALID for at in lenient)
             self._verdicts[reading] = Verdict.VALID if implied else self._check_reading(reading)

@@ -26,7 +26,7 @@ from raftstorm.checkers.operations.timestamp_order import Check, verdict_of, wit
 from raftstorm.checkers.verdict import Result
 
 MAX_MARKERS: Final = 3
-"""More distinct values that nobody added are corrupt elements."""
+"""If removals return more distinct values than this that nobody added, those are corrupt elements, not markers."""
 _MEANINGS: Final = {
     "absent": "it means that nothing was there",
     "info": "the outcome is unknown",
@@ -44,8 +44,9 @@ class _Question(NamedTuple):
     meanings: Sequence[str]
     """Keys of `_MEANINGS`. The first and likeliest is always "absent"."""
     role: str
+    """The field that holds the response, as --map names it, such as "output" or "error"."""
     text: str
-    """The field that holds the response and its spelling, as --map names them."""
+    """The response, as --map spells it."""
 
 
 def check_empty_results(history: History, initial: Any, check: Check, *, redelivers: bool) -> list[Result]:
@@ -108,11 +109,14 @@ def _evident_meaning(op: Operation) -> str | None:
 def _unpack_batches(
     history: History, removals: Sequence[Operation], lists: Sequence[Operation], added: Set[Hashable], allowed: bool
 ) -> Iterator[Event]:
-    """Rewrites the removals that return `lists` of elements. Raises HistoryError for several, unless `allowed`."""
-    elements_are_lists = any(isinstance(each, tuple) and each[0] == "array" for each in added)
+    """Rewrites the removals in `lists`, which returned a list of elements.
+
+    If no list has more than one element, each becomes that element or null. Otherwise the removals become batch
+    operations if those are `allowed`, and HistoryError is raised if not."""
+    elements_are_lists = any(isinstance(each, tuple) and each[0] == "array" for each in added)  # see `canonical`
     batches = [op for op in lists if not elements_are_lists or all(canonical(each) in added for each in op.value)]
-    several = next((op for op in batches if len(op.value) > 1), None)
-    if several is None:
+    long_batch = next((op for op in batches if len(op.value) > 1), None)
+    if long_batch is None:
         for op in batches:
             if op.completion:
                 yield replace(op.completion, value=op.value[0] if op.value else None)
@@ -122,9 +126,9 @@ def _unpack_batches(
             if op.completion and (op.invoked in listed or op.outcome is _INFO):
                 yield from (replace(op.invoke, f=BATCH), replace(op.completion, f=BATCH))
     else:
-        why = f"the {several.f} returns several elements, which only --model total-queue can check"
+        why = f"the {long_batch.f} returns several elements, which only --model total-queue can check"
         raise HistoryError(
-            history.line_of(several.returned), f"{why}; it assumes that duplicates and any order are fine"
+            history.line_of(long_batch.returned), f"{why}; it assumes that duplicates and any order are fine"
         )
 
 
@@ -139,10 +143,10 @@ def _markers(unexplained: Sequence[Operation], added: Set[Hashable], role: str) 
     for marker, count in counts.items():
         is_usual = marker in (0, -1)
         if is_usual or count > 1 or shape(str(marker)) not in shapes:
-            own = [op for op in unexplained if canonical(op.value) == marker]
+            matching = [op for op in unexplained if canonical(op.value) == marker]
             meanings = ("absent", "ok") if is_usual else ("absent", "info", "ok")
-            subject = f"a {own[0].f} that returns {value(own[0].value)}"
-            yield _Question(subject, own, meanings, role, spelling(own[0].value))
+            subject = f"a {matching[0].f} that returns {value(matching[0].value)}"
+            yield _Question(subject, matching, meanings, role, spelling(matching[0].value))
 
 
 def _failures(removals: Sequence[Operation], mapping: FieldMap, role: str) -> Iterator[_Question]:
@@ -154,13 +158,13 @@ def _failures(removals: Sequence[Operation], mapping: FieldMap, role: str) -> It
             failed[field, spelling(reason)].append(op)
     has_null_results = any(op.value is None for op in removals if op.outcome is _OK)
     has_no_other_way = len(failed) == 1 and "type" in mapping.fields and not has_null_results
-    for (field, text), own in failed.items():
-        f = own[0].f
+    for (field, text), matching in failed.items():
+        f = matching[0].f
         is_mapped = any(scope.startswith(f"{f}:") for scope in mapping.values)
         if text and says_empty(text) and not mapping.meaning(field, text, f):
-            yield _Question(f"a {f} that fails with {text!r}", own, ("absent", "fail"), field, text)
+            yield _Question(f"a {f} that fails with {text!r}", matching, ("absent", "fail"), field, text)
         elif not text and has_no_other_way and not is_mapped:
-            yield _Question(f"a {f} that fails without a reason", own, ("absent", "fail"), "type", "fail")
+            yield _Question(f"a {f} that fails without a reason", matching, ("absent", "fail"), "type", "fail")
 
 
 def _check_each_meaning(
@@ -185,6 +189,7 @@ def _check_each_meaning(
 
 def _option(history: History, question: _Question, meaning: str) -> str:
     """Returns the user's --map option, with the entry that gives the response in question this meaning."""
+    # The field `type` has no meaning "absent". There, an empty queue is a success without a value.
     name = "ok" if (question.role, meaning) == ("type", "absent") else meaning
     entry = f"{question.operations[0].f}:{question.role}.{name}={as_pattern(question.text)}"
     if history.readings:

@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
 
 SAMPLE_SIZE: Final = 100
+"""The number of events whose values are examined to infer a model."""
 
 
 class UnknownModel(ValueError):
@@ -279,8 +280,10 @@ def model_named(name: str) -> Model:
 
 def resolve_model(model: str | Model | StepModel, name: str | None = None) -> Model:
     """Returns the catalog entry for a name, or creates one for a custom model. Raises UnknownModel."""
-    if isinstance(model, str | Model):
-        return model_named(model) if isinstance(model, str) else model
+    if isinstance(model, str):
+        return model_named(model)
+    if isinstance(model, Model):
+        return model
     from raftstorm.checkers.catalog.custom_model import StepLinearizability
 
     name = name or str(getattr(model, "__name__", type(model).__name__))
@@ -345,11 +348,11 @@ def _counter_or_set_models(history: History) -> Sequence[str]:
     reads = [op for op in history.operations if op.f == "read" and op.outcome is EventType.OK]
     kinds = {type(op.value) for op in reads if op.value is not None}
     # Marked final reads suggest that the system guarantees only convergence.
-    final = any(op.invoke.final for op in reads)
+    has_final_reads = any(op.invoke.final for op in reads)
     if kinds == {int}:
-        return ("counter", "g-counter", "pn-counter") if final else ("counter",)
+        return ("counter", "g-counter", "pn-counter") if has_final_reads else ("counter",)
     if kinds == {list}:
-        return ("set", "g-set") if final else ("set",)
+        return ("set", "g-set") if has_final_reads else ("set",)
     return ()
 
 

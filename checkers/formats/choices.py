@@ -4,9 +4,13 @@ Each becomes a `Choice`, with one option per meaning, and checkers/readings.py c
 consists of --map entries. It is left out only if the data contradicts it, and a choice with one option is simply
 applied. A choice that the user's own entries settle is not raised.
 
-This module covers the fields that have a role, and unused_fields.py the others. The lists that `Columns` (map_hints.py)
-provides have one entry per operation: `kinds` holds their names, and `informative` marks the reads that returned
-something that was written.
+A field's *role* is what it holds, such as `status` or `error` (field_map.py). The *flag* is the field with the role
+`success`. This module covers the fields that have a role, and unused_fields.py the others. A variable `text` is a value
+in its normalized spelling, and `f` is the name of an operation.
+
+The lists that `Columns` (map_hints.py) provides have one entry per operation: `kinds` holds their names, and
+`informative` marks the *reads with results*, which returned something that was written. Such a read evidently
+succeeded, so its status, flag and error show how the file records success.
 """
 
 from __future__ import annotations
@@ -16,7 +20,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from functools import cached_property
-from itertools import compress, islice
+from itertools import chain, compress, islice
 from operator import and_, eq
 from typing import Any, Final
 
@@ -38,8 +42,10 @@ _MEANINGS: Final = {
     "absent": "the read found nothing",
     "null": "the flag does not apply to it",
 }
+_HTTP_SUCCESS: Final = re.compile(r"[23]\d\d")
 _NO_ERROR: Final = re.compile(r"\W*(nil|null|none|undefined|0|false|no.?err(or)?|)\W*")
 _AS_FLAG: Final = {"ok": "true", "fail": "false", "info": "unknown", "absent": "absent"}
+"""What --map calls each outcome in an entry about the flag."""
 
 
 def as_pattern(text: str) -> str:
@@ -53,6 +59,7 @@ def _template(text: str, key: Any = None) -> str:
     if len(words) == 1:
         return text
     name = spelling(key)
+    # A word with a digit, a comma and the key's name each become a wildcard. Adjacent wildcards are then merged.
     general = ("*" if re.search(r"\d|,", word) or word.strip("'\":.") == name else word for word in words)
     pattern = re.sub(r"\*[\s*]*\*", "*", "".join(general))
     return pattern if re.search("[a-z]", pattern) else text
@@ -63,7 +70,7 @@ class _FlagUse:
     """How a file uses its success flag. Pairs are an operation's name and the flag's spelling."""
 
     unclear: dict[tuple[str, str], int]
-    """The number of operations that completed without an error, although their flag is not true."""
+    """By pair, the number of operations that completed without an error, although their flag is not true."""
     true_on: set[str]
     """The operations whose flag is ever true."""
     with_results: set[tuple[str, str]]
@@ -82,13 +89,15 @@ class _FlagUse:
         """True if the flag only says whether a conditional update took effect."""
         if not self.true_on <= {*CONDITIONAL} or not (self.true_on or self.has_cas):
             return False
+        # On other operations, a few false flags may be real failures. Many are the default of a field that is unused.
         others = sum(number for (f, text), number in self.unclear.items() if text and f not in CONDITIONAL)
-        return bool(self.with_results) or not 0 < others < MIN_EVIDENCE
+        return bool(self.with_results) or others == 0 or others >= MIN_EVIDENCE
 
 
 class Choices(Columns):
-    """`given` has only the user's entries of `mapping`.
+    """Finds the choices about a table's fields that have a role.
 
+    `mapping` is complete, while `given` has only the entries that the user gave.
     `builtin` is true if the model is one of ours, so that the operations' meanings are known. `home_made` is true if
     the file's format does not define its fields, as in CSV."""
 
@@ -120,7 +129,8 @@ class Choices(Columns):
 
     def _choice(self, role: str, text: str, meanings: Sequence[str], f: str | None = None) -> Choice:
         """Returns the choice between the outcomes that a value may stand for, on all operations or on those named f."""
-        prefix, spelled = f"{f}:" if f else "", _AS_FLAG if role == "success" else {}
+        prefix = f"{f}:" if f else ""
+        spelled = _AS_FLAG if role == "success" else {}
         options = []
         for meaning in meanings:
             entry = f"{prefix}{role}.{spelled.get(meaning, meaning)}={as_pattern(text)}"
@@ -147,19 +157,22 @@ class Choices(Columns):
         mask = self.completed
         for role in self.mapping.fields.keys() & {"type", "status", "error"}:
             texts = self.texts(self.mapping.fields[role])
-            good = {*compress(texts, self.informative)} | {""}
-            good |= {text for text in {*texts} if self._is_success(role, text)}
-            if not good.issuperset(texts):
-                mask = [each and text in good for each, text in zip(mask, texts, strict=True)]
+            successes = {*compress(texts, self.informative)} | {""}  # an empty field reports no failure
+            successes |= {text for text in {*texts} if self._is_success(role, text)}
+            if not successes.issuperset(texts):
+                mask = [is_ok and text in successes for is_ok, text in zip(mask, texts, strict=True)]
         if "success" in self.mapping.fields:
-            flags = [*zip(self.kinds, self.texts(self.mapping.fields["success"]), strict=True)]
-            true = {pair for pair in {*flags} if self._stated("success", pair[1]) == "true"}
-            applies = {f for f, _ in true if f not in CONDITIONAL}
-            mask = [each and (pair in true or pair[0] not in applies) for each, pair in zip(mask, flags, strict=True)]
+            pairs = {*zip(self.kinds, self.texts(self.mapping.fields["success"]), strict=True)}
+            true_pairs = {(f, text) for f, text in pairs if self._stated("success", text) == "true"}
+            # The flag shows a failure only on an unconditional operation on which it is sometimes true.
+            flagged = {f for f, _ in true_pairs if f not in CONDITIONAL}
+            failures = {(f, text) for f, text in pairs - true_pairs if f in flagged}
+            rows = zip(mask, self.kinds, self.texts(self.mapping.fields["success"]), strict=True)
+            mask = [is_ok and (f, text) not in failures for is_ok, f, text in rows]
         return mask
 
     def _is_success(self, role: str, text: str) -> bool:
-        if role == "error" and FLAGS.get(text) == "true":
+        if role == "error" and FLAGS.get(text) == "true":  # `error: true` is a failure, unless the user says otherwise
             return self._given.meaning(role, text) in ("ok", "null")
         meaning = self._stated(role, text) or likely_meaning(text)
         return meaning in ("ok", "null") or (role == "error" and bool(_NO_ERROR.fullmatch(text)))
@@ -170,16 +183,16 @@ class Choices(Columns):
 
     @cached_property
     def _has_few_results(self) -> bool:
-        """True if too few reads have results to show which outcome is success. A failed one may keep an old value."""
+        """True if too few reads have results to show what success looks like: a failed read may keep an old value."""
         return sum(self.informative) < MIN_EVIDENCE
 
     def _statuses(self) -> Iterator[Choice]:
         """Yields a choice for each status that we do not know, and for each failure that may mean a missing key."""
         texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("status", "error"))
         distinct = {*texts} - {""}
-        good, on_updates = {*compress(texts, self.informative)}, {*compress(texts, self.is_update)}
+        on_results, on_updates = {*compress(texts, self.informative)}, {*compress(texts, self.is_update)}
         if self._home_made and self._may_be_absent:
-            only_on_empty_reads = distinct - on_updates - good
+            only_on_empty_reads = distinct - on_updates - on_results
             for text in sorted(only_on_empty_reads & {"fail", "failed", "error"}):
                 has_error_texts = all(error for status, error in zip(texts, errors, strict=True) if status == text)
                 if self._is_open("status", text) and not has_error_texts:
@@ -187,23 +200,26 @@ class Choices(Columns):
         unknown = sorted(text for text in distinct if self._stated("status", text) is None)
         if self._has_type:  # a status that we do not know matters only if it may contradict the type ok
             is_ok = (self._stated("type", each) == "ok" for each in self.texts(self.mapping.fields["type"]))
-            doubted = {text for text in {*compress(texts, is_ok)} if not re.fullmatch(r"[23]\d\d", text)}
+            doubted = {text for text in {*compress(texts, is_ok)} if not _HTTP_SUCCESS.fullmatch(text)}
             yield from (self._choice("status", text, ["null"]) for text in unknown if text not in doubted)
             unknown = [text for text in unknown if text in doubted]
         if len(unknown) <= MAX_OUTCOMES:
             for text in unknown:
-                if meanings := self._status_meanings(text, distinct, good, on_updates):
+                if meanings := self._status_meanings(text, distinct, on_results, on_updates):
                     yield self._choice("status", text, meanings)
 
-    def _status_meanings(self, text: str, distinct: set[str], good: set[str], on_updates: set[str]) -> list[str]:
-        """Returns what a status that we do not know may mean. `good` are the statuses of reads with results."""
+    def _status_meanings(self, text: str, distinct: set[str], on_results: set[str], on_updates: set[str]) -> list[str]:
+        """Returns what a status that we do not know may mean, with the likeliest meaning first.
+
+        The sets hold all statuses of the file, those of reads with results, and those of updates."""
         likely = likely_meaning(text)
-        is_guess = self._has_few_results and not any(self._is_success("status", each) for each in distinct)
-        if likely == "ok" or ({text} == good and likely is None and FLAGS.get(text.strip("0")) != "false"):
-            return ["ok", "fail", "info"] if is_guess and len(distinct) > 1 else ["ok"]
+        is_success_unclear = self._has_few_results and not any(self._is_success("status", each) for each in distinct)
+        looks_false = FLAGS.get(text.strip("0")) == "false"  # a word such as "no", but not 0, which often means success
+        if likely == "ok" or (likely is None and on_results == {text} and not looks_false):
+            return ["ok", "fail", "info"] if is_success_unclear and len(distinct) > 1 else ["ok"]
         if likely == "info":
             return ["info"]
-        if text in good:  # the word contradicts the results, so the user must explain it
+        if text in on_results:  # the word contradicts the results, so the user must explain it
             return []
         if likely == "absent":
             return ["absent", "info"]
@@ -212,24 +228,33 @@ class Choices(Columns):
         if text in on_updates:
             return ["fail", "info", "ok"]
         meanings = ["absent", "info"] if self._may_be_absent else ["info"]
-        return [*meanings, "ok"] if is_guess else meanings
+        return [*meanings, "ok"] if is_success_unclear else meanings
 
     def _flags(self) -> Iterator[Choice]:
-        """A flag that is not true may mean refused, timed out or not found, or be a zero value that means nothing."""
+        """Yields the choices about flags that are not true.
+
+        Such a flag may mean refused, timed out or not found, or be a default value that means nothing."""
         use, failures = self._flag_use(), set()
         for f, text in use.unclear:
-            if text in self._given.values.get(f"{f}:success", ()) or (text and not self._stated("success", text)):
+            is_mapped = text in self._given.values.get(f"{f}:success", ())
+            is_unrecognized = bool(text) and not self._stated("success", text)
+            if is_mapped or is_unrecognized:
                 continue
             meanings = self._flag_meanings(use, f, text)
             if meanings is None:
                 failures.add(text)
-            elif meanings and (meanings != ["fail"] or not text):
+            elif meanings and (meanings != ["fail"] or not text):  # a false flag means "fail" without any entry
                 yield self._choice("success", text, meanings, f)
+        yield from self._failure_flags(use, failures)
+
+    def _failure_flags(self, use: _FlagUse, failures: set[str]) -> Iterator[Choice]:
+        """Yields whether the flags that mark failed updates mean a definite failure, or possibly a timeout."""
+        # A failure is definite if another field would record a timeout, or if the flag is the system's response.
         has_errors = any(self.texts(self.mapping.fields.get("error")))
         is_definite = self._has_status or has_errors or use.is_response or "unknown" in self.mapping.fields
         for text in sorted(failures):
-            is_default = bool(text) and (is_definite or "success" in self._given.fields)
-            if self._is_open("success", text) and not is_default:
+            fails_by_default = bool(text) and (is_definite or "success" in self._given.fields)
+            if self._is_open("success", text) and not fails_by_default:
                 yield self._choice("success", text, ["fail"] if is_definite else ["fail", "info"])
 
     def _flag_use(self) -> _FlagUse:
@@ -272,25 +297,27 @@ class Choices(Columns):
         return ["fail", "absent"] if self._may_be_absent and not is_failure else ["fail"]
 
     def _errors(self) -> Iterator[Choice]:
-        """An error text may stand for no error, for a certain failure, or on a read for a missing key."""
+        """Yields the choices about error texts. One may mean no error, a definite failure, or a missing key."""
         texts = self.texts(self.mapping.fields["error"])
         distinct = {text for text in {*texts} if text and self._is_open("error", text)}
         harmless = {text for text in distinct if self._is_success("error", text)}
         if distinct and not harmless and "" not in texts:  # every operation has a text, so one of them stands for none
             harmless |= {text for text, _ in Counter(compress(texts, self.informative)).most_common(1)} & distinct
-        for text in sorted(harmless):
+        for text in sorted(harmless):  # a choice with one option is applied, and needs no description
             yield Choice("", [Option((f"error.null={as_pattern(_template(text))}",), "")])
-        found: dict[str, set[str]] = {}
+        kinds_by_pattern: dict[str, set[str]] = {}
         for f, text, key in compress(zip(self.kinds, texts, self.keys, strict=True), map(bool, texts)):
             if f and text not in harmless and self._is_open("error", text, f):
-                found.setdefault(_template(text, key), set()).add(f)
-        for pattern, kinds in found.items():
+                kinds_by_pattern.setdefault(_template(text, key), set()).add(f)
+        for pattern, kinds in kinds_by_pattern.items():
             yield from self._error_choices(pattern, kinds)
 
     def _error_choices(self, pattern: str, kinds: set[str]) -> Iterator[Choice]:
-        is_flag = pattern in FLAGS  # it says that something went wrong, but not what
-        likely, reads = None if is_flag else likely_meaning(pattern), sorted(kinds & RETURNING)
-        if (likely == "fail" or is_flag) and not self._has_status and kinds - RETURNING:
+        """Yields the choices about one error, which occurs on the operations named in `kinds`."""
+        is_boolean = pattern in FLAGS  # such an error says that something went wrong, but not what
+        likely = None if is_boolean else likely_meaning(pattern)
+        reads, updates = sorted(kinds & RETURNING), kinds - RETURNING
+        if (likely == "fail" or is_boolean) and not self._has_status and updates:
             yield self._choice("error", pattern, ["fail", "info"])
         elif likely == "absent" and self._builtin:
             yield from (self._choice("error", pattern, ["absent", "info"], f) for f in reads)
@@ -322,7 +349,9 @@ class Choices(Columns):
                 yield Choice(others.subject, [literal, *(each._replace(lenient=True) for each in others.options)])
 
     def _unwritten_responses(self, written: Sequence[str]) -> dict[str, str]:
-        """Returns an example, by pattern, of each text or -1 that an operation returned although nothing wrote it."""
+        """Finds the strings, and -1, that operations returned although nothing wrote them.
+
+        Returns one example for each of their patterns (see `_template`)."""
         of_updates = compress(self.field(self.mapping.fields.get("output")), self.is_update)
         found = {*self._unwritten, *of_updates} - self.written - {None, "", 0, True}
         # A list or an object from a read is a placeholder only if the real values are neither.
@@ -346,27 +375,26 @@ class Choices(Columns):
             return
         exact = Option(("round=none",), "they are exact")
         rounded = Option(("round=down",), "they were cut to whole units", lenient=True)
-        times, widened = (
-            row_times(self.table, self.mapping),
-            row_times(self.table, self.mapping.extended(rounded.entries)),
-        )
-        unit = next((abs(a - b) for a, b in zip(times, widened, strict=True) if a and b and a != b), 1)
-        known = [time for time in times if time is not None]
-        has_finer_times = any((time - known[0]) % unit for time in known)
+        times = [*chain(*row_times(self.table, self.mapping))]
+        widened = [*chain(*row_times(self.table, self.mapping.extended(rounded.entries)))]
+        # The entry round=down lengthens each duration by one unit, so the first difference shows that unit.
+        unit = next((abs(old - new) for old, new in zip(times, widened, strict=True) if old and new and old != new), 1)
+        recorded = [time for time in times if time is not None]
+        has_finer_times = any((time - recorded[0]) % unit for time in recorded)
         yield Choice("whether the durations were rounded", [rounded] if has_finer_times else [exact, rounded])
 
     def _ties(self) -> Iterator[Choice]:
         """Yields a choice if a client has several operations at one instant, and its rows are not oldest first.
 
         Only the lines can order such operations, and they might then be newest first."""
-        process, start, end = (self.field(self.mapping.fields.get(role)) for role in ("process", "start", "end"))
-        if "duration" not in self.mapping.fields and sum(map(eq, start, end)) < 2:  # a shortcut for most files
-            return
-        times = row_times(self.table, self.mapping)
-        starts, ends = times[: len(process)], times[len(process) :]
-        instants = Counter(compress(zip(process, starts, strict=True), map(eq, starts, ends)))
+        if "duration" not in self.mapping.fields and sum(map(eq, self.role("start"), self.role("end"))) < 2:
+            return  # a shortcut for most files, which avoids converting the times
+        clients = self.role("process")
+        starts, ends = row_times(self.table, self.mapping)
+        instants = Counter(compress(zip(clients, starts, strict=True), map(eq, starts, ends)))
+        # For each client that has several operations at one instant, the start of its previous row.
         latest: dict[Any, int] = {client: 0 for (client, _), number in instants.items() if number > 1}
-        for client, time in zip(process, starts, strict=True):
+        for client, time in zip(clients, starts, strict=True):
             if client in latest and time is not None:
                 if time < latest[client]:
                     reverse = Option(("ties=reversed",), "later ones come first")
@@ -378,11 +406,12 @@ class Choices(Columns):
     @cached_property
     def _unwritten(self) -> set[Any]:
         """Returns what successful reads of a register returned although nothing wrote it."""
-        is_known = self._builtin and self.is_register
-        return {*compress(self.results, self._succeeded_reads)} - self.written - {None} if is_known else set()
+        if not (self._builtin and self.is_register):
+            return set()
+        return {*compress(self.results, self._succeeded_reads)} - self.written - {None}
 
     def defines_nil(self) -> bool:
-        """Returns True if the file records both results and failures, so that a read of nothing found nothing."""
+        """Returns True if the file records both results and failures. A read of null then means a missing key."""
         return bool(self.mapping.fields.keys() & {"status", "success", "error"}) and any(self.informative)
 
     def zero(self) -> Any:

@@ -51,7 +51,8 @@ def transcode_large(data: bytes) -> bytes | None:
             begin = line_end
     lines = b"".join(pieces)
     del pieces, target
-    return _SEEK.sub(b'"log_index":0', lines)  # as records.py would, which takes three times the memory
+    # A seek to the beginning is offset 0. records.py could translate that too, but with three times the memory.
+    return _SEEK.sub(b'"log_index":0', lines)
 
 
 def _transcode_in_python(line: bytes) -> bytes | None:

@@ -74,7 +74,10 @@ def _with_bare_nil(value: Any) -> Any:
 
 def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:
     nemesis = event.process == NEMESIS
-    f, value = ("read", _observed_value(event)) if mismatched or _mismatched(event) else (event.f, _value(event))
+    if mismatched or _mismatched(event):  # the invocation or the completion of a cas that did not match
+        f, value = "read", _observed_value(event)
+    else:
+        f, value = event.f, _value(event)
     fields: dict[str, Any] = {
         "process": Keyword(NEMESIS) if nemesis else event.process,
         "type": Keyword(EventType.INFO if nemesis else event.type),
@@ -102,12 +105,13 @@ def _fields(event: Event, keyed: bool, mismatched: bool) -> dict[str, Any]:
 
 
 def _observed_value(event: Event) -> Any:
+    """Returns the value of the read that replaces a cas which did not match."""
     if event.type is EventType.INVOKE:
         return None
-    same = (
+    saw_expected = (
         isinstance(event.value, list | tuple) and event.value and canonical(event.value[0]) == canonical(event.actual)
     )
-    return IMPOSSIBLE if same else _explicit_nil(event.actual)
+    return IMPOSSIBLE if saw_expected else _explicit_nil(event.actual)
 
 
 def _value(event: Event) -> Any:

@@ -77,7 +77,7 @@ VOCABULARY: Final[Mapping[str, Mapping[str, str]]] = {
     **dict.fromkeys(("unknown", "final", "rewind"), FLAGS),
     "read": {mode: mode for mode in READ_MODES},
 }
-"""For roles with a fixed set of meanings, the spellings that are recognized."""
+"""For each role with a fixed set of meanings, the meaning of each spelling that is recognized."""
 OPERATIONS: Final = {"set": "put", "del": "delete"}
 OUTCOME_CARRIERS: Final = ("error", "output", "value")
 """The roles with free values, of which some may be declared to stand for an outcome."""
@@ -95,7 +95,7 @@ _LIKELY_MEANINGS: Final = {
 
 
 class Mark(NamedTuple):
-    """A value of any field that gives operations named f an outcome."""
+    """An entry such as `cas:fail=won=no`: an operation named `f` has the `outcome` if its field `name` is `text`."""
 
     f: str
     outcome: str
@@ -119,7 +119,7 @@ class FieldMap:
 
     @classmethod
     def parse(cls, option: MapOption | None) -> FieldMap:
-        """Raises BadOption."""
+        """Parses the --map option. Raises BadOption."""
         if isinstance(option, str):
             entries = [entry.partition("=") for entry in option.split(",") if entry.strip()]
         else:
@@ -184,7 +184,7 @@ class FieldMap:
         return outcomes
 
     def _with_invocations(self, table: Table, values: list[Any]) -> list[Any]:
-        """Gives each completion without a value that of its invocation."""
+        """Gives each completion without a value that of its invocation. Modifies `values`, and returns it."""
         invoked: dict[Any, Any] = {}
         processes = table.hashable(self.fields.get("process"))
         for row, type_ in enumerate(self.column(table, "type")):
@@ -238,6 +238,7 @@ class FieldMap:
         return copy
 
     def unused(self, names: Iterable[str]) -> list[str]:
+        """Returns the fields that the mapping names neither directly nor through a parent, as `req` for `req.key`."""
         used = self.names
         return [name for name in names if not any(f"{name}.".startswith(f"{each}.") for each in used)]
 
@@ -245,8 +246,7 @@ class FieldMap:
         """Returns a copy in which the remaining roles have the fields that are named after them."""
         free = self.unused(names)
         fields = dict(self.fields)
-        # If several fields suggest a role, its exact name wins, then a synonym, and then a member such as `req.key`.
-        for name in sorted(free, key=lambda name: (_letters(name) not in ROLES, not _own_role(name))):
+        for name in sorted(free, key=_precedence):
             if role := role_of(name):
                 fields.setdefault(role, name)
         return replace(deepcopy(self), fields=fields)
@@ -257,6 +257,7 @@ class FieldMap:
             if text in given:
                 return given[text]
             for pattern, meaning in given.items():
+                # A pattern without any letter or digit, such as a lone *, is a wildcard only if it means ok.
                 if "*" in pattern and (meaning == "ok" or re.search(r"\w", pattern)) and _matches(pattern, text):
                     return meaning
         return None
@@ -302,7 +303,7 @@ class FieldMap:
         return None if meaning == "null" else meaning
 
     def _free_column(self, table: Table, role: str) -> list[Any]:
-        """Returns a role's values, without those that stand for an outcome or for null."""
+        """Returns the values of a role without a vocabulary. Those that stand for an outcome or null become None."""
         column = table.joined(self.key_fields) if role == "key" else table.values(self.fields.get(role))
         kept = (None, "fail", "info") if role == "error" else (None, "ok")
         if declared := self.declared(table, role):
@@ -322,6 +323,13 @@ class FieldMap:
         return UNITS_NS.get(match[1] if match else self.settings.get("unit", ""))
 
 
+def _precedence(name: str) -> int:
+    """Ranks the fields that suggest one role: its exact name wins, then a synonym, then a member such as `req.key`."""
+    if _letters(name) in ROLES:
+        return 0
+    return 1 if _own_role(name) else 2
+
+
 def _role_of_scope(scope: str) -> str:
     return scope.rpartition(":")[2]
 
@@ -338,10 +346,12 @@ def _no_such_entry(name: str, role: str) -> BadOption:
 def spelling(value: Any) -> str:
     """Returns the form in which values are compared with a mapping: True, "TRUE" and :true are all the same."""
     value = int(value) if isinstance(value, float) and value.is_integer() else value
+    # The pattern removes the colon of a keyword, and the ".0" after a single digit.
     return "" if value is None else re.sub(r"^:|(?<=^\d)\.0$", "", " ".join(str(value).lower().split()))
 
 
 def _matches(pattern: str, text: str) -> bool:
+    """Matches a pattern in which only * is special."""
     return fnmatchcase(text, re.sub(r"[?[]", r"[\g<0>]", pattern))
 
 
@@ -417,17 +427,21 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
 
 
 def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str], *, rows: bool) -> None:
-    """Gives roles to `type`, `kind` and `result`, whose meaning depends on the other fields."""
+    """Assigns the roles that depend on other fields, by modifying `fields`.
+
+    That concerns fields named `type`, `kind` or `result`, and a second field that looks like a status."""
     if rows and "f" not in fields and "type" in fields.keys() - given.fields.keys():
         fields["f"] = fields.pop("type")
     for name in given.unused(table.columns):
         if _letters(name) == "kind" and not spellings(table, name).isdisjoint(("read", "get", "write", "put", "set")):
             fields.setdefault("f", name)
         if role_of(name) == "status" and name != fields.get("status") and "status" not in given.fields | given.values:
+            # Words such as "ok" and "timeout" make a better status than numeric codes.
             codes, words = (spellings(table, each) - {""} for each in (fields.get("status"), name))
             if words and words <= OUTCOMES.keys() and all(map(str.isdecimal, codes)):
                 fields["status"] = name
         if _letters(name) == "result" and rows and fields.keys().isdisjoint(("type", "status")):
+            # `result` is the status if it holds only outcomes, and another field holds the response.
             others = {role: each for role, each in fields.items() if each != name}
             if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():
                 fields.clear()
@@ -435,7 +449,7 @@ def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str
 
 
 def _settle_log_fields(table: Table, given: FieldMap, mapping: FieldMap) -> None:
-    """Only a log has offsets. Without a key, its topic and partition name it."""
+    """Drops an inferred offset field unless the file is of a log. A log's default key is its topic and partition."""
     if "offset" not in given.fields and "poll" not in deepcopy(mapping).column(table, "f"):
         del mapping.fields["offset"]
     elif "key" not in mapping.fields:

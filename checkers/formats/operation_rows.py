@@ -19,22 +19,23 @@ def row_records(
 ) -> tuple[list[Record], Timeline, str]:
     """Returns the events in order, their timeline without its endpoints, and a remark. Raises HistoryError.
 
-    With `doubt_order`, the process field may be unset rather than name one sequential client."""
+    `doubt_order` is true if the process field may be unset, so that its value need not name one sequential client."""
     rows = to_records(table, mapping)
-    arguments, times = find_arguments(rows, table, mapping), row_times(table, mapping)
+    arguments = find_arguments(rows, table, mapping)
+    starts, ends = row_times(table, mapping)
     remark = number_processes(rows)
-    for row, end in zip(rows, times[len(rows) :], strict=True):
+    for row, end in zip(rows, ends, strict=True):
         row.time = end
     apply_outcomes(rows, table, mapping)
     records, invocations, completions, intervals = [], [], [], []
-    for row, argument, start in zip(rows, arguments, times, strict=False):
+    for row, argument, start in zip(rows, arguments, starts, strict=True):
         if start is None or row.f is None:
             raise HistoryError(row.line, f"the row has no {'start time' if start is None else 'operation'}")
         if row.time is None and row.type != "info" and row.process != NEMESIS:
             raise HistoryError(row.line, f"the status is {row.type}, but the end time is missing")
         if row.time is not None and row.time < start:
             raise HistoryError(row.line, "the operation ends before it starts")
-        invocation = _split_off_invocation(row, argument, start, keyed, "output" in mapping.fields)
+        invocation = _split_off_invocation(row, argument, start, keyed=keyed, has_output="output" in mapping.fields)
         if row.process == NEMESIS:
             invocation.type = "info"
             records.append(invocation)
@@ -52,7 +53,7 @@ def row_records(
     return sorted(records, key=attrgetter("time")), timeline._replace(endpoints=[]), remark
 
 
-def _split_off_invocation(row: Record, argument: Any, start: int, keyed: bool, has_output: bool) -> Record:
+def _split_off_invocation(row: Record, argument: Any, start: int, *, keyed: bool, has_output: bool) -> Record:
     """Returns a row's invocation, and leaves its completion in the row."""
     is_poll_with_offset = row.f == "poll" and "log_index" in (row.extra or ())  # its value and offset are the result
     if argument is None and row.f not in RETURNING and not is_poll_with_offset:
@@ -64,7 +65,8 @@ def _split_off_invocation(row: Record, argument: Any, start: int, keyed: bool, h
     if row.value is None:
         row.value, row.output = row.output, None
     row.error = row.error or None
-    # On operations other than cas, `actual` can only be null padding, which the builder rejects.
+    # The invocation gets the extra fields, except for a result: the offset of a poll, or the `actual` value of a cas.
+    # Other operations keep `actual`: on them it can only be null padding, which the builder must see to reject.
     extra = row.extra
     if extra and (is_poll_with_offset or row.f == "cas"):
         result_field = "log_index" if is_poll_with_offset else "actual"

@@ -4,6 +4,8 @@
 the mapping (field_map.py), collects what the file leaves open (choices.py), and builds the likeliest history.
 
 A file is *home-made* if its format does not define its fields, as in CSV. Only such a file needs most of the guessing.
+A *reading* is one way to settle all the choices that a file leaves open. A field's *role* is what the field holds, such
+as `process`. Throughout, `given` has the --map entries of the user, and `mapping` also has the inferred ones.
 """
 
 from __future__ import annotations
@@ -66,11 +68,13 @@ _JEPSEN_ROLES: Final = ("process", "type", "f", "value")
 _NEEDS_MAP: Final = re.compile(
     r"has no '\w+' field$|has a value|unrecognized value|field is needed|ends before it starts"
 )
+"""Matches the errors that --map may resolve, which therefore list the file's fields."""
 _EXPLICIT_NIL: Final = re.compile(rb":nil[\s,\]}]")
+"""The keyword that export.py writes for a read of a missing key."""
 
 
 def read_format(format: str, data: bytes, **options: Unpack[ReadOptions]) -> History:
-    """Raises BadOption, and HistoryError with a suggestion for --map if one may help."""
+    """Reads a history. Raises BadOption, and HistoryError with a suggestion for --map if one may help."""
     given = FieldMap.parse(options.get("map"))
     cut, json_lines = False, None
     if format == "raftstorm":
@@ -84,7 +88,7 @@ def read_format(format: str, data: bytes, **options: Unpack[ReadOptions]) -> His
     given.exact_operations = options.get("verbatim", False) or format == "raftstorm"
     history = None
     if json_lines is not None and format != "elle-edn":
-        history = decode_standard_lines(json_lines, given, **options)
+        history = decode_standard_lines(json_lines, given, **options)  # the fast path, or None if it does not apply
     if history is not None:
         history = apply_order(history, options.get("order"))
     elif json_lines is not None:
@@ -92,7 +96,7 @@ def read_format(format: str, data: bytes, **options: Unpack[ReadOptions]) -> His
     else:
         history = read_table(format, decode_table(format, data, given, options.get("verbatim", False)), **options)
     if format == "raftstorm" and all([ours] == theirs for ours, theirs in history.mapping.items()):
-        history = history.annotated(mapping={})
+        history = history.annotated(mapping={})  # every field has its standard name, so there is no mapping to show
     return history.annotated(cut=cut)
 
 
@@ -121,11 +125,18 @@ def read_table(format: str, table: Table, **options: Unpack[ReadOptions]) -> His
 
 
 class _Interpretation:
-    """A table under the user's mapping. A `trial` of a suggested mapping makes no suggestions of its own."""
+    """Builds a history from a table and the user's mapping.
+
+    A `trial` tests a mapping before it is suggested to the user, and makes no suggestions of its own."""
 
     def __init__(self, format: str, table: Table, given: FieldMap, options: ReadOptions, trial: bool = False) -> None:
-        self._format, self._decoded, self._given, self._options, self._trial = format, table, given, options, trial
-        self._builtin, self._table = not options["verbatim"], table.copy()
+        self._format, self._given, self._options, self._trial = format, given, options, trial
+        self._decoded = table
+        """The table as it was decoded. A trial starts from it."""
+        self._table = table.copy()
+        """The working copy, which `split_objects` and `_prepare` rewrite."""
+        self._builtin = not options["verbatim"]
+        """True if the model is one of ours, so that the meanings of the operations are known."""
         fields = given.completed(table.columns).fields
         self._has_jepsen_names = all(normal_name(fields.get(role, "")) == role for role in _JEPSEN_ROLES)
         self._home_made = format in ("csv", "json-rows", "porcupine-json") or (
@@ -133,20 +144,21 @@ class _Interpretation:
         )
         members = split_objects(self._table, given, automatic=self._home_made, values=self._builtin)
         self._clients = self._table.clients(given.completed(self._table.columns).fields.get("process"))
+        """The records of clients, without those of the nemesis."""
         if not self._clients.lines:
             raise HistoryError(table.lines[0] if table.lines else 1, NO_OPERATIONS)
         self._mapping = infer_map(self._clients, given)
-        self._found: list[str] = []
-        """The entries that follow from the data, whatever the reading."""
+        self._inferred: list[str] = []
+        """The --map entries that follow from the data, whatever the reading."""
         if self._home_made and not self._mapping.has_rows:
-            self._conclude(likely_types(self._clients, self._mapping))
-        if members := self._mapping.unused(members):
+            self._add_inferred(likely_types(self._clients, self._mapping))
+        if unused_members := self._mapping.unused(members):
             with suppress(HistoryError):
-                self._conclude(likely_values(self._clients, self._mapping, members))
+                self._add_inferred(likely_values(self._clients, self._mapping, unused_members))
 
-    def _conclude(self, entries: Iterable[str]) -> None:
-        self._found += entries
-        self._mapping = self._mapping.extended(self._found)
+    def _add_inferred(self, entries: Iterable[str]) -> None:
+        self._inferred += entries
+        self._mapping = self._mapping.extended(self._inferred)
 
     def history(self) -> History:
         try:
@@ -171,69 +183,79 @@ class _Interpretation:
     def _first_reading(self) -> History:
         """Returns the history with the likeliest option of every choice, and with remarks on what was not used."""
         mapping = deepcopy(self._mapping)
-        declared = replace(deepcopy(mapping), fields=self._given.fields)
+        declared = replace(deepcopy(mapping), fields=self._given.fields)  # without the inferred roles of fields
         absent = [f"{role}.{mapping.values[role][text]}={text}" for role, text in absent_values(self._clients, mapping)]
-        choices = name_numbered_operations(self._table, mapping) if self._format == "porcupine-json" else []
+        name_choices = name_numbered_operations(self._table, mapping) if self._format == "porcupine-json" else []
         clients = self._prepare(mapping)
-        present = [name for name in mapping.unused(clients.columns) if {*map(type, clients.values(name))} - {NoneType}]
-        unused = [name for name in present if name not in OWN_FIELDS]
+        unmapped = [name for name in mapping.unused(clients.columns) if _has_values(clients, name)]
+        unused = [name for name in unmapped if name not in OWN_FIELDS]  # our own fields are read without a mapping
         if self._format == CONVERTED and unused:
             raise HistoryError(clients.lines[0], f"an operation has the unknown field {short_repr(unused[0])}")
-        data, more = self._find_choices(clients, mapping, declared, present)
-        history = self._read_likeliest([*choices, *more], data)
+        columns, field_choices = self._find_choices(clients, mapping, declared, unmapped)
+        history = self._read_likeliest([*name_choices, *field_choices], columns)
         if self._builtin and self._format != CONVERTED:
-            history = self._validate(history, mapping, data, unused)
+            history = self._validate(history, mapping, columns, unused)
         if absent:
             history = history.with_remark(f"These --map entries match no value: {', '.join(absent)}.")
         used = FieldMap.parse({**history.mapping, "ignore": []}).names
-        listed = present if self._home_made else unused
+        listed = unmapped if self._home_made else unused
         return history.with_remark(unused_fields_remark(name for name in listed if name not in used))
 
     def _find_choices(
-        self, clients: Table, mapping: FieldMap, declared: FieldMap, unused: Sequence[str]
+        self, clients: Table, mapping: FieldMap, declared: FieldMap, unmapped: Sequence[str]
     ) -> tuple[Choices | None, list[Choice]]:
-        """Every unused field of a home-made file is in doubt. In a known format, only those that may matter are."""
-        keys = self._home_made or "key" not in mapping.fields
+        """Returns the table's columns by operation and the choices in them, or None and no choices if all is clear.
+
+        Every unmapped field of a home-made file is in doubt. In a known format, only those that may matter are."""
+        has_known_key = not self._home_made and "key" in mapping.fields
+        doubtful = unmapped
         if not self._home_made:
-            unused = [name for name in unused if name not in OWN_FIELDS - NATIVE_FIELDS.keys()]
-            unused = [name for name in unused if may_matter(clients.values(name), keyed=not keys or name in OWN_FIELDS)]
-        may_be_ambiguous = self._home_made or unused or mapping.fields.keys() & {"status", "success"}
+            export_fields = OWN_FIELDS - NATIVE_FIELDS.keys()
+            doubtful = [
+                name
+                for name in unmapped
+                if name not in export_fields
+                and may_matter(clients.values(name), keyed=has_known_key or name in NATIVE_FIELDS)
+            ]
+        may_be_ambiguous = self._home_made or doubtful or mapping.fields.keys() & {"status", "success"}
         if self._format == CONVERTED or not may_be_ambiguous:
             return None, []
-        data = UnusedFields(clients, mapping, declared, builtin=self._builtin, home_made=self._home_made)
-        return data, [*data.of_roles(), *data.of_unused(unused, keys=keys)]
+        columns = UnusedFields(clients, mapping, declared, builtin=self._builtin, home_made=self._home_made)
+        return columns, [*columns.of_roles(), *columns.of_unused(doubtful, keys=not has_known_key)]
 
-    def _read_likeliest(self, choices: Sequence[Choice], data: Choices | None) -> History:
-        if data and self._home_made and self._options.get("ignore_nil_reads") is None and data.defines_nil():
+    def _read_likeliest(self, choices: Sequence[Choice], columns: Choices | None) -> History:
+        """Reads the history with the first option of each choice, and attaches the means to try the other options."""
+        if columns and self._home_made and self._options.get("ignore_nil_reads") is None and columns.defines_nil():
             self._options = self._options | {"ignore_nil_reads": False}
-        self._found += [entry for each in choices if len(each.options) == 1 for entry in each.options[0].entries]
-        choices = [each for each in choices if len(each.options) > 1]
-        history = self._read([entry for each in choices for entry in each.options[0].entries])
-        if data is None:
+        self._inferred += [entry for each in choices if len(each.options) == 1 for entry in each.options[0].entries]
+        open_choices = [each for each in choices if len(each.options) > 1]
+        history = self._read([entry for each in open_choices for entry in each.options[0].entries])
+        if columns is None:
             return history
-        zero = data.zero() if self._home_made else None
-        return history.annotated(readings=Readings(choices, self._read, self._given.option, zero))
+        zero = columns.zero() if self._home_made else None
+        return history.annotated(readings=Readings(open_choices, self._read, self._given.option, zero))
 
-    def _validate(self, history: History, mapping: FieldMap, data: Choices | None, unused: Sequence[str]) -> History:
+    def _validate(self, history: History, mapping: FieldMap, columns: Choices | None, unused: Sequence[str]) -> History:
         """Rejects or doubts a history whose values seem to be in other fields."""
-        if data is None or not self._home_made:
+        if columns is None or not self._home_made:
             reject_unusable_values(history, mapping, unused)
             return history
-        if unused and "expected" not in mapping.fields and "cas" in data.counts:
+        if unused and "expected" not in mapping.fields and "cas" in columns.counts:
             for op in history.operations:
                 if op.f == "cas" and not isinstance(op.invoke.value, list | tuple):
                     raise HistoryError(history.line_of(op.invoked), "the cas has no 'expected' field")
         reject_unusable_values(history, mapping, unused)
-        return history if any(data.informative) else self._doubt_results(history, data, data.holders(unused))
+        return history if any(columns.informative) else self._doubt_results(history, columns, columns.holders(unused))
 
     def _prepare(self, mapping: FieldMap) -> Table:
-        """Does what all readings have in common, and returns the records of clients."""
+        """Checks for the required fields, and normalizes `_table` for all readings. Returns the records of clients."""
         table, fields, format = self._table.copy(), mapping.fields, self._format
         rows = mapping.has_rows or (format in (*ROW_FORMATS, CONVERTED) and "type" not in fields)
         missing = [role for role in (("f", "start", "end") if rows else ("type",)) if role not in fields]
         if format == "porcupine-kv" and "key" not in (*fields, *table.columns):
             missing.append("key")
-        if missing and not ("duration" in fields and missing in (["start"], ["end"])):
+        is_derivable = "duration" in fields and missing in (["start"], ["end"])
+        if missing and not is_derivable:
             raise HistoryError(table.lines[0], f"the {'row' if rows else 'event'} has no {missing[0]!r} field")
         if rows and self._options.get("order") == "lines":
             raise BadOption(f"--order lines does not apply to {format}, where start and end times give the order.")
@@ -248,7 +270,7 @@ class _Interpretation:
 
     def _read(self, entries: Sequence[str]) -> History:
         """Builds the history with these further --map entries."""
-        given = self._given.extended([*self._found, *entries])
+        given = self._given.extended([*self._inferred, *entries])
         mapping, options = infer_map(self._clients, given), self._options.copy()
         if options.get("ignore_nil_reads") is None and any("absent" in each.values() for each in given.values.values()):
             options["ignore_nil_reads"] = False
@@ -258,7 +280,7 @@ class _Interpretation:
         history = _build(self._format, table, mapping, given, options)
         return apply_order(history.annotated(mapping=mapping.entries()), options.get("order"))
 
-    def _doubt_results(self, history: History, data: Choices, holders: Sequence[str]) -> History:
+    def _doubt_results(self, history: History, columns: Choices, holders: Sequence[str]) -> History:
         """Handles a history in which no read returns anything that was written.
 
         The results are probably in another form, or in one of the fields `holders`."""
@@ -266,13 +288,15 @@ class _Interpretation:
         if holders and (option := self._suggestion()):
             ignore = self._given.option(*(f"ignore={name}" for name in holders))
             return history.annotated(doubt=f"{why}: try {option}, or pass {ignore} if that field is not the result")
-        operations = history.operations if data.is_register else ()
+        operations = history.operations if columns.is_register else ()
         reads = [op for op in operations if op.f in READS and op.outcome is EventType.OK and op.value]
-        role, types = data.result_role or "value", {*map(type, data.written)}
-        if not (data.written and reads) or "ok" in self._given.values.get(role, {}).values():
+        role, types = columns.result_role or "value", {*map(type, columns.written)}
+        is_confirmed_by_user = "ok" in self._given.values.get(role, {}).values()
+        if not (columns.written and reads) or is_confirmed_by_user:
             return history
         if self._has_jepsen_names and all(type(op.value) in types and str(op.value).isalnum() for op in reads):
-            return history
+            return history  # plain values in standard fields are unlikely to have been misread
+        # The rival reading, in which these reads have no results, must give the same verdict.
         unread = (msgspec.structs.replace(op.completion, type=EventType.INFO) for op in reads if op.completion)
         advice = (
             f"{why} (line {history.line_of(reads[0].returned)} has {short_repr(reads[0].value)}): pass "
@@ -281,24 +305,28 @@ class _Interpretation:
         return history.annotated(rival=Rival(partial(history.with_events, [*unread]), advice, lenient=True))
 
 
+def _has_values(table: Table, name: str) -> bool:
+    return not {*map(type, table.values(name))} <= {NoneType}
+
+
 def _build(format: str, table: Table, mapping: FieldMap, given: FieldMap, options: ReadOptions) -> History:
     if mapping.has_rows:
         has_client_id = format == "porcupine-json" and "process" not in given.fields
-        unset = has_client_id and spellings(table, mapping.fields.get("process")) == {"0"}  # Go's default value
+        may_be_unset = has_client_id and spellings(table, mapping.fields.get("process")) == {"0"}  # Go's default value
         keyed = bool(options.get("keyed"))
-        records, timeline, remark = row_records(table, mapping, keyed=keyed, doubt_order=unset)
-        clock = _settle_clock(format, records, table, mapping)
-        history = timeline.annotate(build_history(records, **options).with_remark(remark, clock))
+        records, timeline, remark = row_records(table, mapping, keyed=keyed, doubt_order=may_be_unset)
+        clock_remark = _settle_clock(format, records, table, mapping)
+        history = timeline.annotate(build_history(records, **options).with_remark(remark, clock_remark))
     else:
         records = event_records(table, mapping, order=options.get("order"))
-        clock = _settle_clock(format, records, table, mapping)
-        gaps = format == "raftstorm" and _has_gaps(records)
+        clock_remark = _settle_clock(format, records, table, mapping)
+        has_gaps = format == "raftstorm" and _has_gaps(records)
         if format == "elle-edn" or (options.get("elle_conventions", True) and has_only_completions(records)):
             if options.get("keyed"):
                 raise HistoryError(1, "Elle transactions cannot be [key value] pairs: omit --keyed")
             records, options = elle_records(records), options | {"keyed": False}
-        history = build_history(records, **options).with_remark(clock)
-        if gaps:
+        history = build_history(records, **options).with_remark(clock_remark)
+        if has_gaps:
             history = history.with_remark("The indexes have gaps or duplicates: events may be missing.")
     if format == "etcd-report":
         return history.with_remark("Only key-value requests were checked, not watches.")
@@ -306,13 +334,14 @@ def _build(format: str, table: Table, mapping: FieldMap, given: FieldMap, option
 
 
 def _settle_clock(format: str, records: Sequence[Record], table: Table, mapping: FieldMap) -> str:
-    """Returns a remark on what the times leave open. Times too small to be nanoseconds become milliseconds."""
+    """Guesses the unit of times that have none, and returns a remark on the guess, or an empty string.
+
+    The records' times are rescaled in place if they count from 1970, or are too small to be nanoseconds."""
     role = next((role for role in ("time", "start", "end") if role in mapping.fields), "")
     name = mapping.fields.get(role)
     kind = next(filter(None, map(clock_kind, table.columns.get(name or "", ()))), None)
     if kind == "time of day":
         return "The times have no date, and are read as less than a day that may include midnight."
-    is_jepsen = name == "time" and ("index" in mapping.fields or format not in ("csv", "jepsen-json"))
     if kind in (None, "date") or mapping.unit_ns(role):
         return ""
     if kind == "integer" and (unit := epoch_unit(next(filter(clock_kind, table.values(name))))):
@@ -320,8 +349,8 @@ def _settle_clock(format: str, records: Sequence[Record], table: Table, mapping:
         for record in records:
             record.time = record.time and min((record.time - earliest) * UNITS_NS[unit], MAX_TIME_NS)
         return f"The times have no unit and are read as {unit} since 1970; --map unit=UNIT sets one."
-    if is_jepsen:
-        return ""
+    if name == "time" and ("index" in mapping.fields or format not in ("csv", "jepsen-json")):
+        return ""  # a file from Jepsen, whose times are nanoseconds
     if any(record.time and record.time >= EVENT_NS for record in records):
         if name == "time" or format in ("porcupine-json", "etcd-report"):
             return ""

@@ -1,4 +1,8 @@
-"""Applies a mapping to a table. The result is records: events with standard fields that are not yet validated."""
+"""Applies a mapping to a table. The result is records: events with standard fields that are not yet validated.
+
+The mapping (field_map.py) gives each column a *role*, which is what the column holds, such as `process`, `status` or
+`start`. The column with the role `success` is called the *flag*.
+"""
 
 from __future__ import annotations
 
@@ -25,7 +29,8 @@ NATIVE_FIELDS: Final[dict[str, type]] = {
 }
 OWN_FIELDS: Final = frozenset((*NATIVE_FIELDS, "independent/key", "cas"))
 """The fields of history.jsonl and of exported files that need no mapping."""
-_NO_TIME: Final = (None, 2**63 - 1, str(2**63 - 1))
+_MAX_INT64: Final = 2**63 - 1
+_NO_TIME: Final = (None, _MAX_INT64, str(_MAX_INT64))
 """Go programs give the largest integer as the return time of an operation without a response."""
 FINAL_READ: Final = "final-read"
 RETURNING: Final = frozenset((*QUERIES, FINAL_READ))
@@ -63,14 +68,19 @@ def to_records(table: Table, mapping: FieldMap) -> list[Record]:
     columns = (processes, types, names, values, keys, errors, indexes, times, column("output"), pair_keys)
     records = [*map(Record, table.lines, *columns)]
     for name, extra_column in _extra_columns(table, mapping).items():
-        shared: dict[str, dict[str, Any]] = {}  # a dictionary for each record would double its size
-        for record, value in zip(records, extra_column, strict=False):
-            if value is not UNSET and isinstance(value, NATIVE_FIELDS.get(name, object)):
-                extra = {name: value == "true" if name == "final" else value}
-                if type(value) is str:
-                    extra = shared.setdefault(value, extra)
-                record.extra = record.extra | extra if record.extra else extra
+        _add_extra_field(records, name, extra_column)
     return records
+
+
+def _add_extra_field(records: Sequence[Record], name: str, column: Sequence[Any]) -> None:
+    """Adds a column's values to `Record.extra`, except for those that are missing or of the wrong type."""
+    shared: dict[str, dict[str, Any]] = {}  # equal strings share a dictionary: one each would double a record's size
+    for record, value in zip(records, column, strict=False):
+        if value is not UNSET and isinstance(value, NATIVE_FIELDS.get(name, object)):
+            extra = {name: (value == "true") if name == "final" else value}
+            if type(value) is str:
+                extra = shared.setdefault(value, extra)
+            record.extra = record.extra | extra if record.extra else extra
 
 
 def _extra_columns(table: Table, mapping: FieldMap) -> dict[str, list[Any]]:
@@ -112,8 +122,7 @@ def convert_times(table: Table, mapping: FieldMap, *roles: str) -> list[int | No
         names = " and ".join(repr(mapping.fields[role]) for role in roles)
         raise HistoryError(table.lines[0], f"{names} must have the same unit")
     column = [*chain.from_iterable(mapping.column(table, role) for role in roles)]
-    are_integers = {*map(type, column)} == {int}
-    if not any(never in column for never in _NO_TIME if type(never) is int or not are_integers):
+    if not _has_missing_times(column):
         return [*to_nanoseconds(column, table.lines * len(roles), mapping.unit_ns(roles[0]))]
     column = [None if each in _NO_TIME else each for each in column]
     lines = [line for line, each in zip(table.lines * len(roles), column, strict=True) if each is not None]
@@ -121,24 +130,31 @@ def convert_times(table: Table, mapping: FieldMap, *roles: str) -> list[int | No
     return [None if each is None else next(times) for each in column]
 
 
-def row_times(table: Table, mapping: FieldMap) -> list[int | None]:
-    """Returns all start times and then all end times. A duration stands in for either."""
+def _has_missing_times(column: Sequence[Any]) -> bool:
+    if {*map(type, column)} == {int}:  # the usual case needs only one search of the column
+        return _MAX_INT64 in column
+    return any(marker in column for marker in _NO_TIME)
+
+
+def row_times(table: Table, mapping: FieldMap) -> tuple[list[int | None], list[int | None]]:
+    """Returns the rows' start times and their end times. If the file has durations, one is derived from the other."""
+    count = len(table.lines)
     if "duration" not in mapping.fields:
-        return convert_times(table, mapping, "start", "end")
+        times = convert_times(table, mapping, "start", "end")
+        return times[:count], times[count:]
     role, sign = ("start", 1) if "start" in mapping.fields else ("end", -1)
     column, units = mapping.column(table, role), [mapping.unit_ns(role), mapping.unit_ns("duration")]
-    is_cut = mapping.settings.get("round") == "down"
-    times, step = add_durations(column, mapping.column(table, "duration"), table.lines, units, sign)
-    if is_cut:
-        times[len(column) :] = _widened(times, table.hashable(mapping.fields.get("process")), step, sign)
-    return times if role == "start" else times[len(column) :] + times[: len(column)]
+    times, resolution = add_durations(column, mapping.column(table, "duration"), table.lines, units, sign)
+    recorded, derived = times[:count], times[count:]
+    if mapping.settings.get("round") == "down":
+        _widen(derived, recorded, table.hashable(mapping.fields.get("process")), step=resolution, sign=sign)
+    return (recorded, derived) if role == "start" else (derived, recorded)
 
 
-def _widened(times: Sequence[Any], processes: Sequence[Any], step: int, sign: int) -> list[int | None]:
-    """Lengthens each duration by a step, but not into the neighboring operation of the same client.
-
-    `times` has the recorded times, followed by those derived from the durations. `sign` is 1 if the latter are ends."""
-    recorded, derived = times[: len(processes)], [*times[len(processes) :]]
+def _widen(derived: list[Any], recorded: Sequence[Any], processes: Sequence[Any], *, step: int, sign: int) -> None:
+    """Moves the `derived` times in place, so that each operation is a step longer but does not reach into the
+    neighboring operation of the same client. `sign` is 1 if the derived times are ends, and -1 if they are starts."""
+    # Ends grow toward the next operation, so the rows are then visited latest first, to know where that one starts.
     neighbors: dict[Any, int] = {}
     for row in sorted(range(len(recorded)), key=recorded.__getitem__, reverse=sign > 0):
         process = processes[row]
@@ -149,11 +165,12 @@ def _widened(times: Sequence[Any], processes: Sequence[Any], step: int, sign: in
             derived[row] = max(0, derived[row] + sign * extension)
         if process is not None:
             neighbors[process] = recorded[row]
-    return derived
 
 
 def find_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -> list[Any]:
-    """Returns each record's argument if it is not in `value`: its input, or the expected and new values of a cas."""
+    """Returns each record's argument if it is not in `value`: its input, or the expected and new values of a cas.
+
+    Clears the `value` of a cas if it only repeats the new value. Raises HistoryError."""
     arguments = mapping.column(table, "input")
     if mapping.fields.keys().isdisjoint(("expected", "new")):
         return arguments
@@ -191,10 +208,13 @@ def apply_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap) -
 def _combine_outcomes(
     records: Sequence[Record], table: Table, mapping: FieldMap, declared: Sequence[Sequence[str | None]]
 ) -> None:
-    """An error makes an operation indeterminate unless a field says outright that it is ok."""
-    only_marks, has_rows = marks_completions(mapping), mapping.has_rows
+    """Sets the type of each completion from its status, flag and error.
+
+    `declared` has a column for each role whose values --map gives an outcome, as in `error.fail=refused`. Such an
+    outcome replaces the status. If no field states the outcome, an error or a missing end makes it indeterminate."""
+    type_only_marks_end, has_rows = marks_completions(mapping), mapping.has_rows
     statuses, flags, unknowns = (mapping.column(table, role) for role in ("status", "success", "unknown"))
-    required = "ok" in statuses or ("type" in mapping.fields and not only_marks)
+    file_states_success = "ok" in statuses or ("type" in mapping.fields and not type_only_marks_end)
     for meanings in declared:
         statuses = [old if new in (None, "ok", "null") else new for old, new in zip(statuses, meanings, strict=True)]
     for record, status, flag, unknown in zip(records, statuses, flags, unknowns, strict=True):
@@ -203,22 +223,26 @@ def _combine_outcomes(
         if "absent" in (status, flag):
             _apply_absence(record)
             continue
-        stated = _stated_outcome(record, status, mapping, only_marks)
-        completed = (record.time is not None or not has_rows) and (flag == "true" or not record.error)
-        if required and completed and not stated:
+        stated = _stated_outcome(record, status, mapping, type_only_marks_end)
+        has_ended = record.time is not None or not has_rows
+        seems_ok = has_ended and (flag == "true" or not record.error)
+        if file_states_success and seems_ok and not stated:
             raise HistoryError(record.line, "the outcome is empty, although other operations have one")
         if unknown == "true" or flag == "unknown":
             record.type = "info"
         else:
-            record.type = stated or ("ok" if completed else "info")
+            record.type = stated or ("ok" if seems_ok else "info")
         if flag == "false":
             _apply_false_flag(record, mapping, is_stated=bool(stated))
 
 
-def _stated_outcome(record: Record, status: str | None, mapping: FieldMap, only_marks: bool) -> str | None:
+def _stated_outcome(record: Record, status: str | None, mapping: FieldMap, type_only_marks_end: bool) -> str | None:
+    """Returns the outcome that a record's status or type states, if any. Raises HistoryError if they conflict."""
     if status and "status" in mapping.fields and record.type not in (None, "ok", status):
         raise HistoryError(record.line, f"the type is {record.type}, but {mapping.fields['status']!r} is {status}")
-    return status or (None if only_marks and record.type == "ok" else record.type)
+    if status:
+        return status
+    return None if type_only_marks_end and record.type == "ok" else record.type
 
 
 def _apply_absence(record: Record) -> None:
@@ -229,6 +253,7 @@ def _apply_absence(record: Record) -> None:
 
 
 def _apply_false_flag(record: Record, mapping: FieldMap, *, is_stated: bool) -> None:
+    """A false flag fails an operation. On a conditional update, or one stated to be ok, it is the response instead."""
     if record.type != "ok":
         return
     if not (is_stated or record.f in CONDITIONAL):
@@ -241,7 +266,7 @@ def _apply_false_flag(record: Record, mapping: FieldMap, *, is_stated: bool) -> 
 
 
 def marks_completions(mapping: FieldMap) -> bool:
-    """Returns True if a type such as Finish is mapped to ok. It may say only that an operation is over."""
+    """Returns True if a type such as Finish is mapped to ok. Such a type may mean only that an operation is over."""
     return any(meaning == "ok" and text not in OUTCOMES for text, meaning in mapping.values.get("type", {}).items())
 
 

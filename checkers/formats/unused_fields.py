@@ -1,4 +1,4 @@
-"""Guesses what the fields of a history file mean to which the mapping gives no role.
+"""Guesses the meaning of a history file's unused fields: those to which the mapping (field_map.py) gives no role.
 
 Such a field may be irrelevant, like `host`. It may also hold the outcome, a part of the key, the client or the time,
 and ignoring it could then give a wrong verdict. `UnusedFields.of_unused` returns a `Choice` for each field, with one
@@ -8,7 +8,8 @@ If the file states no outcomes, a meaning is left out only if the data contradic
 needs evidence: a word for a failure, or anomalies that all disappear with that meaning.
 
 The lists that `Columns` (map_hints.py) provides have one entry per operation. `kinds` holds the operations' names,
-`texts(name)` a field's values as text, and `informative` marks the reads that returned something that was written.
+`texts(name)` a field's values as text, and `informative` marks the *reads with results*, which returned something that
+was written. A *lenient* option is tried only if the history is invalid with the choice's first option.
 """
 
 from __future__ import annotations
@@ -72,7 +73,7 @@ def _is_response(groups: Collection[Group]) -> bool:
 
 class UnusedFields(Choices):
     def of_unused(self, names: Sequence[str], *, keys: bool) -> Iterator[Choice]:
-        """Yields a choice for each field that may matter. Without `keys`, none may be part of the key."""
+        """Yields a choice for each field that may matter. `keys` says whether a field may be part of the key."""
         for name in names:
             options = [Option((f"ignore={name}",), "it does not matter"), *self._as_clock(name)]
             if self._may_group_operations(name):
@@ -106,7 +107,7 @@ class UnusedFields(Choices):
         durations = [end - start for start, end in zip(times, times[len(starts) :], strict=False)]
         if len(durations) != len(numbers):
             return False
-        for power in range(-3, 4):
+        for power in range(-3, 4):  # the two units may differ by any of these powers of 1000
             error = max(abs(number - ns * 1000.0**power) for number, ns in zip(numbers, durations, strict=True))
             if error < 1e-6 or (error <= 1 and len(set(numbers)) >= MIN_EVIDENCE):
                 return True
@@ -119,7 +120,7 @@ class UnusedFields(Choices):
     # The field as the outcome
 
     def _as_status(self, name: str) -> list[Option]:
-        """Returns options if all values are words or codes for outcomes, and only ok reads have results."""
+        """Returns options if all values are words or codes for outcomes, and every read with a result says ok."""
         texts = self.texts(name)
         meanings = {text: likely_meaning(text) for text in sorted(set(texts))}
         are_outcomes = set(meanings.values()) <= {"ok", "absent", *_NOT_OK} and meanings.keys().isdisjoint(FLAGS)
@@ -164,7 +165,7 @@ class UnusedFields(Choices):
         return Counter({Group(f, text): size for (f, text), size in sizes.items() if f})
 
     def _contradicts_outcomes(self, name: str, groups: Collection[Group]) -> bool:
-        """Returns True if a field suggests that some operations did not succeed, although the file says so."""
+        """Returns True if a field suggests that some operations failed, although the file says that they succeeded."""
         if any(likely_meaning(group.text) in _NOT_OK for group in groups):
             return True
         if any(re.search("[0-9]", group.text) for group in groups):  # it is a count, or the name of a node
@@ -180,7 +181,8 @@ class UnusedFields(Choices):
     def _suspects(self, name: str, sizes: Counter[Group], seen: Counter[Group]) -> list[Group]:
         """Returns the groups that may not have succeeded. `seen` counts the updates whose values were read."""
         successful = self._successful_values(name)
-        # If a kind of update also has a value that no successful read has, that one may be what marks its success.
+        # These updates sometimes have a value that no successful read has. That value may be their mark of success,
+        # so on them even a value of successful reads is suspect.
         kinds_with_own_value = {group.f for group in sizes if group.text not in successful and group.f not in RETURNING}
 
         def is_suspect(group: Group) -> bool:
@@ -238,12 +240,12 @@ class UnusedFields(Choices):
         starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(texts), SAMPLE_SIZE))
         order = sorted(range(len(starts)), key=starts.__getitem__)
         mixing = self._count_mixing(split_keys, order)
-        is_short = self._has_few_results if self.is_register else len(texts) <= MIN_EVIDENCE
+        is_short = self._has_few_results if self.is_register else (len(texts) <= MIN_EVIDENCE)
         numbers = as_times([texts[row] for row in order])
         only_increases = bool(numbers) and numbers == sorted(numbers) and not is_short  # like a term or an epoch
         if mixing.saw_other >= (2 if only_increases else MIN_EVIDENCE) and mixing.saw_other > 2 * mixing.saw_own:
             return []
-        needs_evidence = self._states_outcomes and not is_short  # a short file has no room for any
+        needs_evidence = self._states_outcomes and not is_short  # a short file is too small to give evidence
         if needs_evidence and self._is_one_shared_object(name, order):
             return []
         parts = (*self.mapping.key_fields, name)
@@ -273,29 +275,32 @@ class UnusedFields(Choices):
         return len(groups) == len(self.counts) and (all(map(_names_operation, groups)) or not self._has_few_results)
 
     def _count_mixing(self, split_keys: Sequence[tuple[Any, str]], order: Iterable[int]) -> _Mixing:
-        """Goes through the rows in this order. `split_keys` has each row's key and its value in the field."""
+        """Counts how reads relate to updates with other values in the field, going through the rows in `order`.
+
+        `split_keys` has each row's key and its value in the field."""
         update_of_key: dict[Any, int] = {}
         update_of_split_key: dict[tuple[Any, str], int] = {}
         total = saw_other = saw_own = 0
         has_reads = not all(self.is_update)
         added = set(zip(split_keys, self.arguments, strict=True)) if "add" in self.counts else set()
         for row in order:
-            own, latest = update_of_split_key.get(split_keys[row]), update_of_key.get(self.keys[row])
+            own_update = update_of_split_key.get(split_keys[row])
+            latest_update = update_of_key.get(self.keys[row])
             if self.is_update[row]:
                 update_of_split_key[split_keys[row]] = update_of_key[self.keys[row]] = row
-            if latest is None or latest == own:
+            if latest_update is None or latest_update == own_update:
                 continue
             if self.informative[row] or not has_reads:
                 total += 1
             result, other_value = self.results[row], self.arguments[update_of_key[self.keys[row]]]
             if self.informative[row] and self.is_register:
-                is_own = own is not None and result == self.arguments[own]
+                is_own = own_update is not None and result == self.arguments[own_update]
                 if result == other_value and not is_own:
                     saw_other += 1
                 elif is_own and result != other_value:
                     saw_own += 1
             elif added and (split_keys[row], other_value) not in added and _is_listed(other_value, result):
-                saw_other += 1
+                saw_other += 1  # a read of a set lists an element that was added only under another value
         return _Mixing(total, saw_other, saw_own)
 
     def _is_one_shared_object(self, name: str, order: Sequence[int]) -> bool:
@@ -345,9 +350,9 @@ class UnusedFields(Choices):
         """Yields an option if the field would order two rows: one ends at the instant at which the next starts."""
         if not self.mapping.has_rows or "process" in self.mapping.fields:
             return
-        times, texts = row_times(self.table, self.mapping), self.texts(name)
+        starts, ends = row_times(self.table, self.mapping)
         spans_by_client: defaultdict[str, list[tuple[int, int]]] = defaultdict(list)
-        for client, start, end in zip(texts, times, times[len(texts) :], strict=False):
+        for client, start, end in zip(self.texts(name), starts, ends, strict=False):
             if start is not None:
                 spans_by_client[client].append((start, end or 0))
         gaps: list[int] = []

@@ -80,7 +80,8 @@ def is_null_first_pair(value: Any) -> bool:
 def _scalars(values: Iterable[Any]) -> Column:
     """Converts values to a column, with NULL for None and OTHER for all but integers from 0 to 2**62."""
     null, other = NULL, OTHER
-    # This runs for every event, so it is one expression. The test against 2**29 is redundant, but much faster.
+    # This runs for every event, so it is one expression. The test against 2**29 is redundant, but Python compares
+    # such small integers much faster.
     return _column(
         [null if v is None else v if type(v) is int and (0 <= v < 2**29 or 0 <= v < 2**62) else other for v in values]
     )
@@ -115,6 +116,7 @@ class Values:
     def put(self, rows: Column, values: Sequence[Any]) -> None:
         """Stores `values[i]` in the row `rows[i]`."""
         self.first[rows] = _scalars(values)
+        # Of the values that are not scalars, pairs may fit into the arrays. Whatever then remains is kept as an object.
         others = self._indexes_of_others(rows)
         pairs = [i for i in others if type(values[i]) is list and len(values[i]) == 2]
         if pairs:
@@ -152,7 +154,7 @@ class Values:
         """Compares the values in two sets of rows, element by element."""
         first = self.first[left]
         mask: Mask = (first == self.first[right]) & (self.second[left] == self.second[right])
-        rest = np.flatnonzero(mask & (first == OTHER))
+        rest = np.flatnonzero(mask & (first == OTHER))  # here the arrays say nothing, so compare the objects
         pairs = zip(left[rest].tolist(), right[rest].tolist(), strict=True)
         mask[rest] = [self._object(one) == self._object(other) for one, other in pairs]
         return mask
@@ -203,7 +205,7 @@ class EventColumns:
         """Stores `type`, `f`, `read` and `actual`. The first three have few combinations, so each is converted once."""
         if not events:
             return
-        ids: defaultdict[Any, int] = defaultdict(count().__next__)
+        ids: defaultdict[Any, int] = defaultdict(count().__next__)  # gives each new combination the next number
         unset = msgspec.UNSET
         combination = _column([ids[event.type, event.f, event.read, event.actual is not unset] for event in events])
         types, fs, reads, has_actual = zip(*ids, strict=True)  # each is indexed by the id of a combination
@@ -303,7 +305,7 @@ class LazyEvents(Sequence[Event]):
     def __getitem__(self, at: int | slice) -> Event | list[Event]:
         if isinstance(at, slice) or self._cache is not None:
             return self.whole()[at]
-        return self._event(range(len(self))[at])
+        return self._event(range(len(self))[at])  # the range resolves a negative index, and raises IndexError
 
     def _event(self, at: int) -> Event:
         return _decoder.decode(memoryview(self._data)[self._starts[at] : self._starts[at + 1]])

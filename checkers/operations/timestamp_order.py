@@ -5,9 +5,14 @@ clients may flush their logs late, or their clocks may differ. Unless the user p
 verdict is given only if they agree.
 
 Equal timestamps prove no precedence between clients, but a client that ends one operation and starts the next at the
-same instant (a handover) keeps its own order. One sequence of events can express that for only one client per instant.
-A history is therefore read with the other handovers left out, which proves an anomaly but not a pass. A pass needs a
-sequence with all handovers, although that orders some operations that may have been concurrent.
+same instant (a *handover*) keeps its own order. One sequence of events can express that for only one client per
+instant. So there are two approximations:
+
+- The *relaxed* history, which the readers return, leaves out the other clients' handovers. Such a client is split: its
+  next operation gets a *spare* process number, and is concurrent with the previous one. An anomaly in the relaxed
+  history is real, but a pass proves nothing.
+- A *strict* history keeps all handovers, and so orders some operations that may have been concurrent. A pass is real,
+  but an anomaly proves nothing.
 """
 
 from __future__ import annotations
@@ -21,9 +26,9 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.events import NEMESIS
+from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.history import History, HistoryError, as_lazy_events
-from raftstorm.checkers.verdict import Result, Verdict, merge
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 ORDERS: Final = ("lines", "time")
 RENUMBERED: Final = "Some operations of one process touch or overlap in time; they count as separate processes."
@@ -44,11 +49,14 @@ Endpoint = tuple[int, bool, int]
 
 
 class Handover(NamedTuple):
+    """A client ends one operation and starts its next at the same time."""
+
     time: int
     process: int
     ended: int
+    """The position of the interval that ends."""
     started: int
-    """The positions of the two intervals."""
+    """The position of the interval that starts."""
 
 
 TIEBREAKS: Final[Sequence[Callable[[Handover], int]]] = (
@@ -56,17 +64,20 @@ TIEBREAKS: Final[Sequence[Callable[[Handover], int]]] = (
     lambda handover: handover.started,
     lambda handover: -handover.process,
 )
+"""The ways to order the handovers of different clients at one instant. Each gives a strict history."""
 
 
 class Timeline(NamedTuple):
     endpoints: Iterable[Endpoint]
     """They can be iterated only once."""
     clients: dict[int, int]
-    """Spare process number -> the process that it continues."""
+    """Spare process number -> its client. A client is split if its operations overlap, or a handover is left out."""
     complete: bool
     """True if every handover is kept."""
 
     def annotate(self, history: History) -> History:
+        """Returns the history with `clients`. Only a relaxed one also gets them as `split_clients`, which tells
+        `check_both_orders` to join them again and to try the strict histories."""
         history = history.annotated(clients=self.clients, split_clients={} if self.complete else self.clients)
         return history.with_remark(RENUMBERED if self.clients else "")
 
@@ -80,15 +91,13 @@ def interleave(
 ) -> Timeline:
     """Returns the endpoints of closed intervals in history order. Concurrent ones get different process numbers.
 
-    With a `tiebreak`, all handovers are kept in that order. Otherwise one client's are kept at each instant, preferably
-    those of `favored`, or none without `own_order`."""
+    With a `tiebreak`, all handovers are kept, in that order. Otherwise, if `own_order` is true, the handovers of one
+    client are kept at each instant, preferably those of `favored`. If it is false, none are kept."""
     handovers = _handovers(intervals, _by_start_and_end(intervals))
     if tiebreak is not None:
         kept = _sorted_handovers(handovers, tiebreak)
     else:
-        owners = {each.time: each.process for each in reversed(handovers)}
-        owners |= {each.time: each.process for each in handovers if each.process == favored}
-        kept = [each for each in handovers if own_order and owners[each.time] == each.process]
+        kept = _one_client_per_instant(handovers, favored) if own_order else []
     # Point 2i is the start of interval i, and point 2i + 1 is its end. Ranks order the points of one instant: first
     # the other starts, then the end and the start of each kept handover, and last the other ends.
     ranks = [0, 2 * len(kept) + 1] * len(intervals)
@@ -96,10 +105,19 @@ def interleave(
         ranks[2 * each.ended + 1], ranks[2 * each.started] = 2 * rank + 1, 2 * rank + 2
     times: list[Any] = [time for interval in intervals for time in (interval.start, interval.end)]
     points = sorted((point for point, time in enumerate(times) if time is not None), key=ranks.__getitem__)
-    points.sort(key=times.__getitem__)
+    points.sort(key=times.__getitem__)  # the sort is stable, so equal times stay in the order of their ranks
     numbers, clients = _number_processes(intervals, points)
     endpoints = ((point // 2, point % 2 == 1, numbers[point // 2]) for point in points)
     return Timeline(endpoints, clients, len(kept) == len(handovers))
+
+
+def _one_client_per_instant(handovers: Sequence[Handover], favored: int | None) -> list[Handover]:
+    """At each instant, keeps the handovers of the `favored` client, or else those of the first client that has one."""
+    chosen: dict[int, int] = {}
+    for each in handovers:
+        if each.time not in chosen or each.process == favored:
+            chosen[each.time] = each.process
+    return [each for each in handovers if chosen[each.time] == each.process]
 
 
 def _sorted_handovers(handovers: Sequence[Handover], tiebreak: Callable[[Handover], int]) -> list[Handover]:
@@ -137,6 +155,7 @@ def _number_processes(intervals: Sequence[Interval], points: Sequence[int]) -> t
     """Gives each interval its own process number, or a spare one if that is busy.
 
     Returns the numbers, and the client that each spare number stands for."""
+    # For each client, a stack of its process numbers that have no open operation.
     idle = {process: [] if process is None else [process] for process in {each.process for each in intervals}}
     spare = count(1 + max((process for process in idle if process is not None), default=-1))
     numbers, clients = [0] * len(intervals), {}
@@ -206,10 +225,9 @@ def _reorder(history: History, times: Sequence[int], **options: Any) -> tuple[Hi
     operations = [*history.operations]
     if not history.conflicting_times:  # the lines give the order of a client's operations that have no duration
         operations.sort(key=lambda op: history.line_of(op.invoked), reverse=history.mapping.get("ties") == ["reversed"])
-    clients = history.split_clients
     intervals = [
         Interval(
-            clients.get(op.process, op.process),
+            history.split_clients.get(op.process, op.process),  # joins the parts of a split client again
             times[op.invoked],
             None if op.completion is None else times[op.completion.index],
         )
@@ -218,7 +236,8 @@ def _reorder(history: History, times: Sequence[int], **options: Any) -> tuple[Hi
     timeline = interleave(intervals, **options)
     placed = [(event, event.process) for event in history.nemesis]
     for at, is_end, process in timeline.endpoints:
-        placed.append(((is_end and operations[at].completion) or operations[at].invoke, process))
+        op = operations[at]
+        placed.append((op.completion if is_end and op.completion else op.invoke, process))
     placed.sort(key=lambda each: times[each[0].index])
     events = [
         msgspec.structs.replace(event, index=at, time=times[event.index], process=process)
@@ -246,36 +265,56 @@ def check_both_orders(history: History, check: Check) -> list[Result]:
 
 
 def _check_own_orders(history: History, check: Check) -> list[Result]:
-    """Checks a history in which some handovers were left out.
+    """Checks a history that may be relaxed (see the module's docstring).
 
-    It is valid if some order of all handovers is. An anomaly must show without them, or with only one client's."""
+    It is valid if some strict history is. It is invalid if it has an anomaly itself, or has one when one particular
+    client's handovers are kept. Otherwise the verdict is unknown."""
     if not history.split_clients:
         return check(history)
     times = [event.time for event in history.events]
-    for tiebreak in TIEBREAKS:
+    strict, _ = _reorder(history, times, tiebreak=TIEBREAKS[0])
+    strict_results = check(strict)
+    if verdict_of(strict_results) is not Verdict.INVALID:
+        return strict_results
+    relaxed_results = check(history)
+    if verdict_of(relaxed_results) is not Verdict.VALID:
+        return relaxed_results
+    for tiebreak in TIEBREAKS[1:]:
         strict, _ = _reorder(history, times, tiebreak=tiebreak)
-        if verdict_of(results := check(strict)) is not Verdict.INVALID:
-            return results
-        if tiebreak is TIEBREAKS[0] and verdict_of(relaxed := check(history)) is not Verdict.VALID:
-            return relaxed
-    blamed = [strict.events[at] for result in results for anomaly in result.anomalies for at in anomaly.operations]
+        strict_results = check(strict)
+        if verdict_of(strict_results) is not Verdict.INVALID:
+            return strict_results
+
+    blamed = [strict.events[at] for anomaly in _anomalies(strict_results) for at in anomaly.operations]
     has_one_client = len({op.process for op in history.operations} - history.split_clients.keys()) == 1
-    suspects = [] if has_one_client else [*dict.fromkeys(event.process for event in reversed(blamed))]
-    for process in suspects[:MAX_SUSPECTS]:
-        candidate, origins = _reorder(history, times, favored=process)
-        if verdict_of(proof := check(candidate)) is Verdict.INVALID:
-            for anomaly in (anomaly for result in proof for anomaly in result.anomalies):
-                anomaly.operations = [origins[at] for at in anomaly.operations]
-            return proof
+    if not has_one_client and (proof := _prove_anomaly(history, times, blamed, check)):
+        return proof
     # A lone client's handovers are left out only if the file does not prove that it is one client.
     field = history.mapping.get("process", ["process"])[0]
     remedy = f"pass --map process={field} if one client ran them" if has_one_client else "record finer timestamps"
     line = strict.line_of(blamed[-1].index) if blamed else 1
     return withhold(
-        relaxed,
+        relaxed_results,
         f"the verdict depends on the order of operations with equal timestamps, near line {line}: {remedy}, or pass "
         f"--map ignore={field} to treat them as concurrent",
     )
+
+
+def _prove_anomaly(history: History, times: Sequence[int], blamed: Sequence[Event], check: Check) -> list[Result]:
+    """Keeps the handovers of each client of the `blamed` events in turn. Returns the first invalid results, if any."""
+    suspects = [*dict.fromkeys(event.process for event in reversed(blamed))]
+    for process in suspects[:MAX_SUSPECTS]:
+        candidate, origins = _reorder(history, times, favored=process)
+        results = check(candidate)
+        if verdict_of(results) is Verdict.INVALID:
+            for anomaly in _anomalies(results):  # they must refer to the events of `history`, not of the candidate
+                anomaly.operations = [origins[at] for at in anomaly.operations]
+            return results
+    return []
+
+
+def _anomalies(results: Sequence[Result]) -> list[Anomaly]:
+    return [anomaly for result in results for anomaly in result.anomalies]
 
 
 def verdict_of(results: Sequence[Result]) -> Verdict:
