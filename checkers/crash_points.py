@@ -1,4 +1,4 @@
-"""What a faulty disk reports: crash points, the changes that a power failure undid, and its semantics.
+"""What a faulty disk reports: crash points, what a power failure may lose, and the changes that one has undone.
 
 A crash point is a call, its file, and what else is unsynced. Schedules and earlier releases have it as text:
 
@@ -16,13 +16,14 @@ from typing import Any, Final
 import msgspec
 
 SEMANTICS: Final = "semantics"
-"""The key, in schedules and in evidence, that says what a power failure may lose. It has one of the next values."""
+"""The key, in schedules and in evidence, that says what a power failure may lose: one of the next three values."""
 LINUX: Final = "linux"
-"""It loses only what ext4 or XFS can lose."""
+"""A power failure loses only what ext4 or XFS can lose."""
 LINUX_ANY_BYTE: Final = "linux-any-byte"
 """Like LINUX, but an append may end at any byte. Release 0.7 called this "linux", so its runs are replayed with it."""
 POSIX: Final = "posix"
-"""It may also lose any name whose directory was not synced. This is the strict variant, and the only one before 0.7."""
+"""A power failure may also lose any name whose directory was not synced. This is called *strict*, and was the only
+variant before 0.7."""
 
 NEW_DATA: Final = "new data"
 TRUNCATION: Final = "truncation"

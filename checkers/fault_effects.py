@@ -44,8 +44,9 @@ class Effect(StrEnum):
 Effects = frozenset[Effect]
 
 CHILD: Final = "child"
+"""The detail that marks a fault which kills only a child process."""
 SILENT: Final = "silent"
-"""The details of a fault that kills only a child process, and of one whose connections die without a reset."""
+"""The detail that marks a fault whose connections die without a reset."""
 
 CRASHES: Final[Effects] = frozenset({Effect.STOPS_PROCESS, Effect.RESTARTS_PROCESS, Effect.IMPAIRS_DISK})
 """A server may exit because of a fault that has any of these effects."""
@@ -87,7 +88,7 @@ def effects_of(event: Event) -> Effects:
 
 
 def declared_effects(event: Event) -> Effects | None:
-    """Returns the effects of an event's fault, or None if it declared none or one that this version does not know."""
+    """Returns the effects of an event's fault, or None if they are undeclared or include an unknown effect."""
     if event.effects is not None:
         readable = isinstance(event.effects, list | tuple) and all(name in _KNOWN for name in event.effects)
         return frozenset(map(Effect, event.effects)) if readable else None
@@ -98,5 +99,5 @@ def declared_effects(event: Event) -> Effects | None:
 
 
 def declaration_advice(kind: str) -> str:
-    """Explains why a fault weakens a check that its real effects might not, and how to change that."""
+    """Explains that a check is weaker because a fault declares no effects, and how to declare them."""
     return f"The fault {kind} declares no effects, so the worst is assumed: set its `effects` attribute."

@@ -1,7 +1,7 @@
 """The lattice of isolation levels, and the anomalies that each level forbids.
 
 An anomaly rules out a level if it, or a more general anomaly (IMPLIES), is forbidden (FORBIDS) by that level or by a
-weaker one (WEAKER_LEVELS).
+weaker one (WEAKER_LEVELS). As in Elle, a level is also called a *model*.
 
 Sources: Adya, "Weak Consistency" (1999), for the levels PL-1 to PL-3 and what lies between; Bailis et al., "Highly
 Available Transactions" (VLDB 2014); Cerone, Bernardi and Gotsman, "A Framework for Transactional Consistency Models
@@ -106,6 +106,7 @@ FORBIDS: Final[Mapping[str, tuple[str, ...]]] = {
     "strong-snapshot-isolation": ("G-nonadjacent-realtime",),
     "strict-serializable": ("G2-realtime",),
 }
+"""The anomalies that each level forbids in addition to those that the weaker levels forbid."""
 
 FORBIDS_SOME: Final[Mapping[str, tuple[str, ...]]] = {
     "monotonic-view": ("G-single",),
@@ -125,6 +126,7 @@ _CYCLES: Final[Mapping[str, tuple[str, ...]]] = {
     "G2-item": ("G2",),
     "G2": (),
 }
+"""Maps each kind of cycle to the next more general kinds."""
 PROCESS: Final = "-process"
 REALTIME: Final = "-realtime"
 
@@ -149,6 +151,7 @@ _OTHERS: Final[dict[str, tuple[str, ...]]] = {
     "fractured-read-process": ("G-single-process",),
     "causality-violation-process": ("G-single-process",),
 }
+"""The same as `_CYCLES`, for the anomalies that do not come in the three `FORMS`."""
 
 
 def _implications() -> dict[str, tuple[str, ...]]:

@@ -33,7 +33,7 @@ def settled_reads(operations: Iterable[Operation]) -> list[Operation]:
     last: dict[Hashable, Operation] = {}
     for op in filter(is_final, operations):
         node = op.completion and op.completion.node
-        last[op.invoked if node is None else (op.key, node)] = op
+        last[op.invoked if node is None else (op.key, node)] = op  # a read without a node replaces no other
     return sorted((op for op in last.values() if op.outcome is EventType.OK), key=lambda op: op.invoked)
 
 
@@ -43,9 +43,11 @@ def convergence_time_s(history: History) -> float | None:
     before = [op for op in history.operations if op.invoked < restart]
     reads = settled_reads(before)
     nodes = {op.completion.node for op in before if is_final(op) and op.completion}
-    keys = by_key(reads).values()
-    if not reads or any(len(each) < len(nodes) or len(_by_result(each)) > 1 for each in keys):
+    if not reads:
         return None
+    for key_reads in by_key(reads).values():
+        if len(key_reads) < len(nodes) or len(_by_result(key_reads)) > 1:  # a node did not answer, or they disagree
+            return None
     return (max(read.done_ns for read in reads) - _healed_ns(history, reads[0])) / 1e9
 
 
@@ -55,9 +57,9 @@ class ReplicaAgreement:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, reads = Findings(), settled_reads(recording.history.operations)
-        for key, each in by_key(reads).items():
-            if len(groups := _by_result(each)) > 1:
-                text, involved = _describe(groups, _healed_ns(recording.history, each[0]))
+        for key, key_reads in by_key(reads).items():
+            if len(groups := _by_result(key_reads)) > 1:
+                text, involved = _describe(groups, _healed_ns(recording.history, key_reads[0]))
                 findings.report("diverged", text, *involved, key=key)
         unknown = None if reads else "no final read succeeded"
         seconds = convergence_time_s(recording.history)

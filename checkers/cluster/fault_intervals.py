@@ -6,8 +6,9 @@ A fault has up to four events in the history. `FaultInterval` names them as foll
     end     the request to heal it          ended   the result of the healing
 
 The fault takes effect at some time between `begin` and `begun`, which may be seconds apart. That time is its *onset*.
-The fault's evidence, the servers' exits and the requests that they still served narrow it down for each node. The fault
-then counts as active until its healing is confirmed, or else until the run ends. One without effect was never active.
+The onset is narrowed down for each node by the fault's evidence, by the servers' exits, and by the requests that they
+still served. The fault then counts as active until its healing is confirmed, or else until the run ends. A fault that
+had no effect was never active.
 """
 
 from __future__ import annotations
@@ -43,7 +44,7 @@ _NOUNS: Final = {
     Effect.PAUSES_PROCESS: "pause",
     Effect.CUTS_LINKS: "partition",
 }
-"""The first of these effects that a fault declares names it."""
+"""What a sentence calls a fault. The first of these effects that the fault declares determines the noun."""
 
 
 class Moment(NamedTuple):
@@ -206,7 +207,8 @@ class FaultInterval:
             evidence = self.evidence_on(node)
             is_graceful_stop = FORCED in evidence
             if is_graceful_stop:
-                # It takes effect with the signal, although the server may go on serving while it shuts down.
+                # The stop takes effect with the signal, although the server may go on serving while it shuts down.
+                # The signal was sent at least `waited_s` before the injection completed.
                 if isinstance(waited_s := evidence.get("waited_s"), float):
                     onset = onset.within(0, self.begun.time - round(waited_s * 1e9))
             elif only_halts:
@@ -217,7 +219,7 @@ class FaultInterval:
     def _narrow_by_requests(self, onset: Moment, node: str, operations: Sequence[Operation]) -> Moment:
         """Moves the earliest onset to the last request that the node served, since it was still running then.
 
-        That assumes that its client does not go to another node unnoticed."""
+        This assumes that a request was served by the node that the history names."""
         if onset.earliest == onset.latest:
             return onset
         healing_ns = NEVER_NS if self.end is None else self.end.time
@@ -285,7 +287,8 @@ def injected_faults(
 def _attach(fault: FaultInterval, event: Event) -> None:
     fault.recorded.append(event)
     value = event.value if isinstance(event.value, dict) else {}
-    is_healing = value["action"] == "end" if "action" in value else fault.begun is not None
+    # An event that names no action belongs to the healing if the injection already has its result.
+    is_healing = (value["action"] == "end") if "action" in value else (fault.begun is not None)
     is_request = event.type is EventType.INVOKE
     if is_healing and is_request:
         fault.end = event

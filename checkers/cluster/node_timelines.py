@@ -103,8 +103,9 @@ class NodeTimeline:
     def after(self, time: int) -> NodeState | None:
         """Returns the next state after a time, unless the node restarted in between."""
         position = bisect_right(self._times, time)
-        same = 0 < position < len(self.states) and self.states[position].pid == self.states[position - 1].pid
-        return self.states[position] if same else None
+        if 0 < position < len(self.states) and self.states[position].pid == self.states[position - 1].pid:
+            return self.states[position]
+        return None
 
     @cached_property
     def _most_committed(self) -> Sequence[NodeState]:
@@ -118,7 +119,8 @@ class NodeTimeline:
     def within(self, begin: int, end: int) -> Sequence[NodeState]:
         """Returns the node's states during a period. For a polled node, the first poll after the period is included."""
         first = max(0, bisect_right(self._times, begin) - 1)
-        return self.states[first : bisect_right(self._times, end) + (not self.is_traced)]
+        stop = bisect_right(self._times, end)
+        return self.states[first : stop if self.is_traced else stop + 1]
 
     @property
     def is_traced(self) -> bool:
@@ -136,18 +138,20 @@ class NodeTimeline:
 
     def periods(self) -> Iterator[RolePeriod]:
         """Yields the node's roles over time. A restart ends a period at the record before it."""
-        first, last = None, 0
-        records = merge(
-            zip(self._times, self.states, strict=True), ((time, None) for time in self.silences), key=itemgetter(0)
-        )
-        for time, state in records:
+        answered = zip(self._times, self.states, strict=True)
+        unanswered = ((time, None) for time in self.silences)
+        first: NodeState | None = None  # the first state of the current period
+        previous_ns = 0
+        for time, state in merge(answered, unanswered, key=itemgetter(0)):
             restarted = state is not None and state.event == "start"
             if first and (state is None or restarted or (state.role, state.term) != (first.role, first.term)):
-                yield RolePeriod(self.node, first.role, first.term or None, first.time, last if restarted else time)
+                end_ns = previous_ns if restarted else time
+                yield RolePeriod(self.node, first.role, first.term or None, first.time, end_ns)
                 first = None
-            first, last = first or state, time
+            first = first or state
+            previous_ns = time
         if first:
-            yield RolePeriod(self.node, first.role, first.term or None, first.time, last)
+            yield RolePeriod(self.node, first.role, first.term or None, first.time, previous_ns)
 
 
 def _more_committed(one: NodeState, other: NodeState) -> NodeState:
@@ -155,20 +159,20 @@ def _more_committed(one: NodeState, other: NodeState) -> NodeState:
 
 
 SLACK_NS: Final = 300_000_000_000
-"""Traces begin before the run does, and go on after its last event."""
+"""How far a trace may extend before or after the run. One that extends further must have used another clock."""
 
 
 def timelines_from_traces(
     traces: Mapping[str, Sequence[Mapping[str, Any]]], run: Mapping[str, Any], end: int
 ) -> dict[str, NodeTimeline]:
-    """Builds timelines from traces. It is empty unless they share the monotonic clock that run.json records."""
+    """Builds timelines from traces. Returns none unless all traces use the monotonic clock that run.json records."""
     base, wall_base = _integer(run.get("mono_base_ns")), _integer(run.get("wall_base_ns"))
     if base is None:
         return {}
     found = {node: NodeTimeline(node, [*_parse_trace(node, trace, base, wall_base)]) for node, trace in traces.items()}
-    ends = [state.time for timeline in found.values() for state in (*timeline.states[:1], *timeline.states[-1:])]
-    fits = all(-SLACK_NS <= time <= end + SLACK_NS for time in ends)
-    return {node: timeline for node, timeline in found.items() if timeline.states} if fits else {}
+    timelines = {node: timeline for node, timeline in found.items() if timeline.states}
+    endpoints = [state.time for timeline in timelines.values() for state in (timeline.states[0], timeline.states[-1])]
+    return timelines if all(-SLACK_NS <= time <= end + SLACK_NS for time in endpoints) else {}
 
 
 def timelines_from_statuses(statuses: Iterable[Mapping[str, Any]]) -> dict[str, NodeTimeline]:
@@ -204,7 +208,7 @@ def _parse_state(
     if term is None or not isinstance(role, str):
         return None
     commit, applied, last_index = (_integer(record.get(name)) or 0 for name in ("commit", "applied", "last_index"))
-    settled = isinstance(record.get("voters"), list) and not record.get("outgoing")
+    has_stable_voters = isinstance(record.get("voters"), list) and not record.get("outgoing")
     return NodeState(
         time=time,
         line=line,
@@ -220,7 +224,7 @@ def _parse_state(
         last_index=last_index,
         last_term=_integer(record.get("last_term")),
         durable=_integer(record.get("durable_index")),
-        voters=frozenset(filter(None, map(_name, record["voters"]))) if settled else None,
+        voters=frozenset(filter(None, map(_name, record["voters"]))) if has_stable_voters else None,
         hash=_name(record.get("hash")),
         unconfirmed=_integer(reads.get("nothing")) if isinstance(reads := record.get("reads"), dict) else None,
         offset_ns=offset_ns,
@@ -236,7 +240,7 @@ def _name(value: Any) -> str | None:
 
 
 def _leaderships(states: Sequence[NodeState], is_traced: bool) -> Iterator[Leadership]:
-    first: NodeState | None = None
+    first: NodeState | None = None  # the first state of the current leadership
     last: NodeState | None = None
     for state in states:
         if state.role == UNAVAILABLE:  # a leader that misses a poll has not been elected again
@@ -244,9 +248,9 @@ def _leaderships(states: Sequence[NodeState], is_traced: bool) -> Iterator[Leade
         if first is not None and last is not None:
             restarted = state.pid != first.pid or state.event == "start"
             if restarted or state.role != LEADER or state.term != first.term:
-                yield Leadership(
-                    first.node, first.term, first.time, state.time if is_traced and not restarted else last.time, first
-                )
+                # Only a trace shows when a node stepped down. Otherwise, use the time when it was last seen leading.
+                end = state.time if is_traced and not restarted else last.time
+                yield Leadership(first.node, first.term, first.time, end, first)
                 first = None
         if first is None and state.role == LEADER:
             first = state

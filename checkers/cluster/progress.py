@@ -50,7 +50,7 @@ class Pause(NamedTuple):
     waiting: int
     """The number of accepted requests, or of entries that a replica has not applied."""
     is_stall: bool = True
-    """False if a request has completed that was sent after all waiting ones. They may be lost rather than stalled."""
+    """False if a later request has overtaken all the waiting ones, which may then be lost rather than stalled."""
     operations: tuple[int, ...] = ()
     """The invocations of a waiting request and of the last read without it."""
     node: str | None = None
@@ -136,14 +136,15 @@ class Backlog:
     def pause(self) -> Pause | None:
         """Returns the current pause, however short it is."""
         waiting, quiet_ns = self._waiting(), self.quiet.since_ns
-        # Some systems show no work until the hook `before_final_reads`. Without any advance, time counts from then.
+        # Some systems show no work until the hook `before_final_reads` has run. So if no request has completed yet,
+        # progress is expected only from the first final read.
         expected_since_ns = self._final_reads_ns if self.advanced == NO_ADVANCE else self.advanced.latest
         if not waiting or quiet_ns is None or expected_since_ns is None:
             return None
         queued = self._queued(waiting)
         oldest = min(queued or waiting, key=lambda request: request.accepted_ns or 0)
         since_ns = max(quiet_ns, expected_since_ns, oldest.accepted_ns or 0)
-        # A worker may be busy with any key, so the pause is proven only until the last read of each.
+        # Work on any key would end the pause, so it is proven only up to the time by which every key was last read.
         until_ns = min(self.reads[request.invoke.key].time for request in waiting)
         return Pause(
             since_ns=since_ns,
@@ -164,11 +165,12 @@ class Backlog:
         return pause is not None and pause.is_stall and pause.length_s >= limit_s
 
     def _waiting(self) -> list[_Request]:
-        requests = [request for key, own in self._requests.items() if key in self.reads for request in own.values()]
+        tracked_keys = [key for key in self._requests if key in self.reads]
+        requests = [request for key in tracked_keys for request in self._requests[key].values()]
         return [request for request in requests if request.accepted_ns is not None]
 
     def _queued(self, waiting: list[_Request]) -> list[_Request]:
-        """Leaves out the requests that a later one has overtaken, because those may be lost."""
+        """Leaves out the requests that were overtaken: one that was sent after their acceptance has completed."""
         return [request for request in waiting if (request.accepted_ns or 0) >= self.newest_complete_ns]
 
     def _observe_invocation(self, event: Event) -> None:
@@ -199,6 +201,7 @@ class Backlog:
             self._end_pause(response.time)
             sent_ns = max(requests[element].invoke.time for element in completed)
             self.newest_complete_ns = max(self.newest_complete_ns, sent_ns)
+            # The work was done after it was requested, and after the previous read, which did not show it.
             earliest_ns = max(self.advanced.earliest, sent_ns, previous.time if previous else 0)
             self.advanced = Moment(earliest_ns, response.time)
         for element in completed:
@@ -209,6 +212,7 @@ class Backlog:
             self.reads[key] = invoke
 
     def _end_pause(self, time_ns: int) -> None:
+        """Records the current pause if it is long enough. The first test only avoids the cost of `pause`."""
         quiet_ns = self.quiet.since_ns
         if quiet_ns is None or time_ns - max(quiet_ns, self.advanced.latest) < self._min_pause_ns:
             return
@@ -226,7 +230,7 @@ class _Replica:
     leader_applied: int = 0
     """What the leader had applied when this replica last advanced."""
     behind_ns: int | None = None
-    """Since when every poll has found it behind the leader, or None if the latest did not."""
+    """When the current series of polls that found it behind the leader began, or None if it is not behind."""
 
 
 class ReplicaLag:

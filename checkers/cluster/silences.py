@@ -1,8 +1,8 @@
 """Tracks which nodes have stopped serving, for the run that waits for them and for the checker that reports them.
 
 A node is *silent* from its first failed request until it next responds. It responds if it serves a request, or rejects
-one as a healthy node would: with `not-leader`, or with the error of a standby. A *standby* is a node that served
-nothing even before the first fault.
+one as a healthy node would: with `not-leader`, or with the error of a standby. A *standby* is a node that failed all
+its requests even before the first fault. In names, *early* means before the first fault.
 
 Failed status polls also start a silence, which any response to a request ends. A successful poll does not outweigh
 failed requests, because a stuck node may well answer polls.
@@ -66,16 +66,18 @@ class Silences:
         self._first_fault_ns: float = float("inf")
         self._sent_ns: dict[int | str, int] = {}
         """When each process sent its open request."""
-        self._has_served: set[str] = set()
-        """The nodes that responded before the first fault."""
-        self._was_up: set[str] = set()
+        self._responded_early: set[str] = set()
+        """The nodes that responded to a request that was sent before the first fault."""
+        self._up_early: set[str] = set()
         """The nodes whose last poll before the first fault succeeded."""
         self._early_errors: dict[str, set[str]] = {}
         """The error codes that each node returned before the first fault."""
         self._responded_ns: dict[str, int] = {}
+        """When each node last responded."""
         self._requests: dict[str, Silence] = {}
+        """Each node's current series of failed requests."""
         self._polls: dict[str, Silence] = {}
-        """By node, the silences of its requests and those of its polls."""
+        """Each node's current series of failed polls."""
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
@@ -93,9 +95,9 @@ class Silences:
             silence.until_ns = max(silence.until_ns, time_ns)
         if time_ns < self._first_fault_ns and node in self._nodes:
             if is_up:
-                self._was_up.add(node)
+                self._up_early.add(node)
             else:
-                self._was_up.discard(node)
+                self._up_early.discard(node)
 
     def restart(self, time_ns: int) -> None:
         """Lets all silences begin anew, because a fault or a hook has just acted on the nodes."""
@@ -107,19 +109,19 @@ class Silences:
         self._polls.pop(node, None)
 
     def current(self) -> dict[str, Silence]:
-        """Returns the silence of each node that ought to serve, and that of the `CLUSTER`. No fault may be active."""
+        """Returns the silences of the `CLUSTER` and of the nodes that ought to serve. Call it only between faults."""
         # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
-        polls = self._polls if self._was_up.issuperset(self._nodes) else {}
-        found = {node: silence for node, silence in polls.items() if node in self._was_up}
+        polls = self._polls if self._up_early.issuperset(self._nodes) else {}
+        found = {node: silence for node, silence in polls.items() if node in self._up_early}
         for node, silence in self._requests.items():
-            if node in self._has_served:
+            if node in self._responded_early:
                 last_failed_poll_ns = found[node].until_ns if node in found else 0
                 found[node] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
         excused = self.excused() if found else set()
         return {node: silence for node, silence in found.items() if node not in excused}
 
     def excused(self) -> set[str]:
-        """Returns the nodes that may be right not to serve, because they lost data. With any, `CLUSTER` is too."""
+        """Returns the nodes that need not serve because they may have lost data, and `CLUSTER` if there are any."""
         harmful = {Effect.DAMAGES_FILES} if self._durable else {Effect.DAMAGES_FILES, *CRASHES}
         nodes: set[str] = set()
         for fault in fault_intervals(self._nemesis, FaultInterval):
@@ -143,7 +145,9 @@ class Silences:
         self._record(CLUSTER, is_served, event, sent_ns)
         if event.node is None or event.node not in self._nodes:
             return
-        if event.served_by is not None:  # a redirect is no evidence that the first node can serve
+        if event.served_by is not None:
+            # The node redirected the request. That ends its series of failed requests, but only the node that served
+            # the request counts as having responded.
             self._requests.pop(event.node, None)
             self._record(event.served_by, True, event, sent_ns)
             return
@@ -153,9 +157,9 @@ class Silences:
         self._record(event.node, responds, event, sent_ns)
 
     def _is_error_of_standby(self, code: str, node: str) -> bool:
-        """Returns True if a node that once served returns an error that a standby returned before the first fault."""
-        standbys = self._early_errors.keys() - self._has_served
-        return node in self._has_served and any(code in self._early_errors[standby] for standby in standbys)
+        """Returns True if a node that responded early now returns an error that a standby returned early."""
+        standbys = self._early_errors.keys() - self._responded_early
+        return node in self._responded_early and any(code in self._early_errors[standby] for standby in standbys)
 
     def _record(self, node: str, responds: bool, event: Event, sent_ns: int) -> None:
         """Ends, starts or extends a node's silence, given the completion of a request."""
@@ -163,10 +167,10 @@ class Silences:
             self.forget(node)
             self._responded_ns[node] = event.time
             if sent_ns < self._first_fault_ns:
-                self._has_served.add(node)
+                self._responded_early.add(node)
             return
-        # A request that was sent long ago may time out after others were served.
         silence = self._requests.setdefault(node, Silence(event.time, event.time))
+        # A request that was sent before the silence began does not extend it: the node may have served others since.
         if sent_ns >= silence.since_ns:
             silence.until_ns = max(silence.until_ns, sent_ns)
             silence.errors[event.error or "no response"] += 1

@@ -8,7 +8,8 @@ source had been overwritten at the invocation. Clients cannot see when a write t
 - Otherwise a write is *settled* once it is acknowledged or read, and follows the source if it was invoked after the
   source settled.
 
-Reads with an ambiguous source are not measured.
+The *source* of a read is the write whose value it returned. Reads with an ambiguous source are not measured. Reads and
+writes are identified by their positions in `ReadsFrom.steps`.
 """
 
 from __future__ import annotations
@@ -83,17 +84,16 @@ def stale_reads(reads_from: ReadsFrom, known: ReportedIndexes, budget: Budget) -
         writes = [number for number in numbers if reads_from.steps[number].writes is not None and number in settled]
         reads = [number for number in numbers if not is_write(reads_from.steps[number]) and number in reads_from.source]
         indexes = _indexes(reads_from, writes, numbers)
-        if indexes and any(
-            index <= known.before(reads_from.steps[w].operation.invoked) for w, index in indexes.items()
-        ):
-            indexes = None  # an index was used twice, so the logs have diverged and indexes give no order
-        stale = (
-            _by_time(reads_from, writes, reads, settled)
-            if indexes is None
-            else _by_index(reads_from, indexes, reads, known)
-        )
-        found += stale
+        if indexes is None or _reuses_index(reads_from, indexes, known):
+            found += _by_time(reads_from, writes, reads, settled)
+        else:
+            found += _by_index(reads_from, indexes, reads, known)
     return found
+
+
+def _reuses_index(reads_from: ReadsFrom, indexes: dict[int, int], reported: ReportedIndexes) -> bool:
+    """Returns True if a write got an index that was reached before it began. Such diverged logs give no order."""
+    return any(index <= reported.before(reads_from.steps[write].operation.invoked) for write, index in indexes.items())
 
 
 def _settled(reads_from: ReadsFrom) -> dict[int, tuple[int, int]]:
@@ -115,25 +115,28 @@ def _settled(reads_from: ReadsFrom) -> dict[int, tuple[int, int]]:
 def _by_time(
     reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, tuple[int, int]]
 ) -> Iterator[StaleRead]:
+    """Yields the stale reads of one key. For each read, in order, it counts the writes that were invoked after the
+    read's source settled, and that settled before the read was invoked."""
     invoked = [reads_from.steps[number].operation.invoked for number in writes]
     soonest = list(accumulate(((settled[number], number) for number in reversed(writes)), min))[::-1]
     """For each write, the first to be settled among it and those invoked after it."""
-    ends = sorted((settled[number][0], reads_from.steps[number].operation.invoked) for number in writes)
-    open_since: list[int] = []
+    settlements = sorted((settled[number][0], reads_from.steps[number].operation.invoked) for number in writes)
+    unsettled: list[int] = []  # the sorted invocations of the writes that have begun but not settled
     begun = ended = 0
     for read in reads:
         now, source = reads_from.steps[read].operation.invoked, reads_from.source[read]
         since = _BEGINNING if source == INITIAL else settled[source][0]
         while begun < len(writes) and invoked[begun] < now:
-            insort(open_since, invoked[begun])
+            insort(unsettled, invoked[begun])
             begun += 1
-        while ended < len(ends) and ends[ended][0] < now:
-            open_since.remove(ends[ended][1])
+        while ended < len(settlements) and settlements[ended][0] < now:
+            unsettled.remove(settlements[ended][1])
             ended += 1
-        first = bisect_right(invoked, since)
-        versions = begun - first - (len(open_since) - bisect_right(open_since, since))
+        first_later = bisect_right(invoked, since)
+        later_unsettled = len(unsettled) - bisect_right(unsettled, since)
+        versions = begun - first_later - later_unsettled
         if versions > 0:
-            (_, time), by = soonest[first]
+            (_, time), by = soonest[first_later]
             yield StaleRead(read, source, by, versions, reads_from.steps[read].operation.invoke.time - time)
 
 
@@ -149,9 +152,9 @@ def _indexes(reads_from: ReadsFrom, writes: Sequence[int], numbers: Sequence[int
             return None
         if step.writes is not None:
             found[number] = completion.log_index
-    for number in numbers:
+    for number in numbers:  # an indeterminate write gets the lowest index at which it was read
         source, completion = reads_from.source.get(number, INITIAL), reads_from.steps[number].operation.completion
-        if source != INITIAL and reads_from.steps[source].operation.returned == PENDING and number in reads_from.source:
+        if source != INITIAL and reads_from.steps[source].operation.returned == PENDING:
             if completion is None or completion.log_index is None:
                 return None
             found[source] = min(completion.log_index, found.get(source, completion.log_index))
@@ -159,19 +162,22 @@ def _indexes(reads_from: ReadsFrom, writes: Sequence[int], numbers: Sequence[int
 
 
 def _by_index(
-    reads_from: ReadsFrom, indexes: dict[int, int], reads: Sequence[int], known: ReportedIndexes
+    reads_from: ReadsFrom, indexes: dict[int, int], reads: Sequence[int], reported: ReportedIndexes
 ) -> Iterator[StaleRead]:
+    """Yields the stale reads of one key. For each read, it counts the acknowledged writes whose indexes are above
+    that of the read's source, and had been reached when the read was invoked."""
     certain = sorted(
         (i, write) for write, i in indexes.items() if reads_from.steps[write].operation.returned != PENDING
     )
     log_indexes = [index for index, _ in certain]
     for read in reads:
         operation, source = reads_from.steps[read].operation, reads_from.source[read]
-        first = bisect_right(log_indexes, 0 if source == INITIAL else indexes[source])
-        versions = bisect_right(log_indexes, known.before(operation.invoked)) - first
+        first_later = bisect_right(log_indexes, 0 if source == INITIAL else indexes[source])
+        versions = bisect_right(log_indexes, reported.before(operation.invoked)) - first_later
         if versions > 0:
-            replaced_at = known.times[known.first(log_indexes[first])]
-            yield StaleRead(read, source, certain[first][1], versions, operation.invoke.time - replaced_at)
+            index, by = certain[first_later]
+            replaced_at = reported.times[reported.first(index)]
+            yield StaleRead(read, source, by, versions, operation.invoke.time - replaced_at)
 
 
 def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) -> dict[str, Any]:

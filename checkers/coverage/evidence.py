@@ -30,8 +30,10 @@ from raftstorm.checkers.verdict import Gap
 
 LONG_OUTAGE_S: Final = 5.0
 LONG_OUTAGE_SHARE: Final = 1 / 4
+"""An outage is reported if it lasts both this many seconds and this share of the main phase."""
 FATAL_OUTAGE_S: Final = 10.0
 FATAL_OUTAGE_SHARE: Final = 2 / 3
+"""An unintended outage that reaches both of these makes the verdict unknown."""
 FINAL_READS: Final = "final reads"
 NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
 """The errors of requests that never left the client."""
@@ -99,8 +101,10 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     since = next((event.index for event in history.events if event.time >= run.final_reads_ns), len(history.events))
     unread_at_end = unread_writes(history, since=since)
     final_operations = [op for op in history.operations if op.invoked >= since]
+    # A final read of a key that is still unread must have failed.
     failed_reads = [op for op in final_operations if not unread_at_end.keys().isdisjoint(read_keys(op.invoke))]
     failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
+    # The writes that no read at all has covered, and those whose final reads failed.
     missing = unread_writes(history) | {key: count for key, count in unread_at_end.items() if key in failed_keys}
     if missing:
         remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
@@ -127,7 +131,7 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNo
     served = {node: by_node[node] for node in run.client_nodes if any(map(is_served, by_node[node]))}
     # A node that served nothing was never reached, was never used, or rejected every request.
     idle = [node for node in run.client_nodes if node not in served]
-    unreached = [node for node in idle if not _answers(by_node[node], node in running)]
+    unreached = [node for node in idle if not _was_reached(by_node[node], node in running)]
     unused = [node for node in idle if not by_node[node] and node not in unreached]
     gaps = []
     if unreached:
@@ -184,8 +188,8 @@ def _unrecovered_nodes(
             yield Gap("unrecovered-node", text, harmless=False, count=1)
 
 
-def _answers(operations: Sequence[Operation], running: bool) -> bool:
-    """Returns True unless the requests to a node that served none of them show that clients could not reach it."""
+def _was_reached(operations: Sequence[Operation], running: bool) -> bool:
+    """Returns True if a node that served none of its `operations` was reachable, as far as they show."""
     if any(_error_code(op) == NOT_LEADER for op in operations):
         return True
     # A published port accepts connections even if nothing listens behind it, so only a definite error is an answer.
@@ -250,7 +254,7 @@ def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Lea
 
 def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
     elections = [new for old, new in pairwise(group.leaderships) if new.node != old.node]
-    if len(group.usual_leaders) > 1:  # then only a further node that leads shows an election
+    if len(group.usual_leaders) > 1:  # several nodes lead without any fault, so only other nodes' leaderships count
         others = [timeline for node, timeline in group.timelines.items() if node not in group.usual_leaders]
         elections = [each for timeline in others for each in timeline.leaderships]
     return any(each.begin > group.first_fault_ns for each in _during_main(elections, run))

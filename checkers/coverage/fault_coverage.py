@@ -4,8 +4,8 @@ A fault counts only with evidence from its target, recorded on the nemesis event
 did not, `info` if the harness lost control. If a requested kind never took effect, the verdict is unknown.
 
 A fault on links must also have met traffic other than the harness's probes. That is known only once it is healed, so
-such a fault can be `ok` in the history and still not count. Histories without these counts, such as the simulator's,
-are taken at their word.
+such a fault can be `ok` in the history and still not count. If a history has no traffic counts, as in the simulator,
+`ok` is enough.
 """
 
 from __future__ import annotations
@@ -64,7 +64,8 @@ class FaultCoverage:
 def _optional_kinds(nemesis: Sequence[Event]) -> set[str]:
     """Returns the kinds of which every fault was optional."""
     begins = [event for event in nemesis if _action(event) == "begin"]
-    return {event.f for event in begins} - {event.f for event in begins if event.value.get(OPTIONAL) is not True}
+    required = {event.f for event in begins if event.value.get(OPTIONAL) is not True}
+    return {event.f for event in begins} - required
 
 
 def _unfired_warning(nemesis: Sequence[Event]) -> dict[str, list[str]]:
@@ -134,7 +135,7 @@ def affected_traffic(evidence: Any) -> int | None:
 
 
 def idle_faults(nemesis: Sequence[Event]) -> list[Event]:
-    """Returns the event that confirmed each fault that went on to meet no traffic."""
+    """Finds the faults that never met any traffic, and returns the events that confirmed their injection."""
     busy = {event.fault for event in nemesis if affected_traffic(event.evidence)}
     confirmed = [event for event in nemesis if event.fault and event.type is EventType.OK and _action(event) == "begin"]
     return [event for event in confirmed if affected_traffic(event.evidence) == 0 and event.fault not in busy]

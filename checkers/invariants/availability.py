@@ -135,7 +135,9 @@ def _measured_operations(history: History) -> Sequence[Operation]:
 def _keep_slower(
     rows: Sequence[dict[str, Any]], group_rows: Sequence[Mapping[str, Any]], operations: Sequence[Operation]
 ) -> None:
-    """Raises each recovery time to that of a replication group, since the cluster recovers with its last group."""
+    """Raises the recovery times in `rows`, in place, to those of a replication group that was slower.
+
+    The cluster has recovered only when its last group has. `operations` are those of the group."""
     requests = {"first_ok_ms": operations, "first_write_ms": list(filter(is_write, operations))}
     for row, group_row in zip(rows, group_rows, strict=True):
         for column in requests:
@@ -151,11 +153,9 @@ def _keep_slower(
 def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], recovery: Recovery) -> None:
     """Reports a slow recovery from one fault."""
     healed_s = row["lifted_s"]
-    outcome = _describe_delay("operation", row["first_ok_ms"], recovery.last_request_ns / NS - healed_s, limit_s)
-    outcome = outcome or _describe_delay(
-        "write", row["first_write_ms"], recovery.last_write_ns / NS - healed_s, limit_s
-    )
-    if outcome:
+    any_delay = _describe_delay("operation", row["first_ok_ms"], recovery.last_request_ns / NS - healed_s, limit_s)
+    write_delay = _describe_delay("write", row["first_write_ms"], recovery.last_write_ns / NS - healed_s, limit_s)
+    if outcome := any_delay or write_delay:
         fault = f"fault {fault_label(row['fault'])}, a {row['kind']} that was healed at {healed_s:.3f} s"
         findings.report("slow-recovery", f"after {fault}, {outcome}; the limit is {limit_s:g} s")
 

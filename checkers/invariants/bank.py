@@ -71,13 +71,13 @@ def _unknown_reason(tally: Counter[str], findings: Findings) -> str | None:
 
 
 class _ReadStart(NamedTuple):
-    """The bank's state when a read began: the sum of completed transfers, the transfers in flight, and the number of
-    successful transfers invoked so far.
-    """
+    """The state of the successful transfers when a read began."""
 
     settled: Balances
+    """The net effect of those that had completed."""
     in_flight: list[Operation]
-    invoked: int
+    invoked_count: int
+    """How many had been invoked."""
 
 
 class _BankCheck:
@@ -92,6 +92,7 @@ class _BankCheck:
         """The first valid read, which defines the accounts and the total if they are not given."""
         self._unknowns = IndeterminateTransfers()
         self._explaining = rules.initial is not None and rules.linearizable
+        """True while we still search for the transfers that explain each read."""
         self._undecided = 0
 
     def check(self, operations: Sequence[Operation], budget: Budget) -> None:
@@ -100,11 +101,12 @@ class _BankCheck:
                 budget.spend()
             self._tally["reads"] += 1
             if self._check_read(read) and self._explaining:
-                self._explain(read, begun.settled, [*begun.in_flight, *acknowledged[begun.invoked :]])
+                concurrent = [*begun.in_flight, *acknowledged[begun.invoked_count :]]
+                self._explain(read, begun.settled, concurrent)
         self._tally["transfers"] += sum(op.f == "transfer" and op.outcome is EventType.OK for op in operations)
 
     def _check_read(self, read: Operation) -> bool:
-        """Checks one read in isolation, and reports it if it is wrong."""
+        """Returns True if a read is correct in isolation, and otherwise reports it."""
         correct = True
         for kind, problem, others in self._violations(read):
             correct = False
@@ -117,43 +119,46 @@ class _BankCheck:
         return correct
 
     def _violations(self, read: Operation) -> Iterator[tuple[str, str, list[Operation]]]:
+        """Yields the kind and the text of each finding about a read, with the other operations that show it."""
         balances, first, rules = read.value, self._first, self._rules
         if not isinstance(balances, dict) or not all(type(one) in (int, float) for one in balances.values()):
             yield "not-balances", "not a number for every account", []
             return
         others = [first] if first is not None else []
-        expected = rules.initial if rules.initial is not None else first.value if first is not None else balances
+        expected = rules.initial
+        if expected is None:
+            expected = balances if first is None else first.value
         if odd := sorted(balances.keys() ^ expected.keys()):
             problem = f"missing or unexpected accounts: {listing(odd)}"
             yield "other-accounts", problem, others if rules.initial is None else []
-        given = sum(rules.initial.values()) if rules.total is None and rules.initial is not None else rules.total
-        total = given if given is not None else sum(expected.values())
+        total = rules.total if rules.total is not None else sum(expected.values())
         if sum(balances.values()) != total:
             problem = f"{sum(balances.values()):,} in total instead of {total:,}"
-            yield "wrong-total", problem, others if given is None else []
+            yield "wrong-total", problem, others if rules.total is None and rules.initial is None else []
         below = [account for account, balance in balances.items() if balance < 0]
         if below and not rules.negative_allowed:
             yield "negative-balance", f"below zero: {listing(below)}", []
 
     def _explain(self, read: Operation, settled: Balances, in_flight: Sequence[Operation]) -> None:
+        """Searches for the concurrent and indeterminate transfers that account for a read's balances."""
         assert self._rules.initial is not None
-        taken = self._unknowns.sum
-        left = {
+        taken = self._unknowns.sum  # the effect of the indeterminate transfers that explained earlier reads
+        unexplained = {
             account: rest
             for account, initial in self._rules.initial.items()
             if (rest := read.value[account] - initial - settled.get(account, 0) - taken.get(account, 0))
         }
+        changes = [change for op in in_flight if (change := change_of(op)) is not None]
         try:
-            explained = self._unknowns.explain(
-                left, [change for op in in_flight if (change := change_of(op)) is not None]
-            )
+            explained = self._unknowns.explain(unexplained, changes)
         except Undecided:
             self._undecided += 1
             self._tally["snapshots_undecided"] += 1
             self._explaining = self._undecided < MAX_UNDECIDED
             return
-        self._tally["snapshots_explained"] += explained
-        if not explained:
+        if explained:
+            self._tally["snapshots_explained"] += 1
+        else:
             self._explaining = False  # later reads would repeat this anomaly
             self._no_snapshot(read, in_flight)
 

@@ -65,21 +65,22 @@ class _Inserts:
     """The operations that first sent and first acknowledged each insert."""
 
     numbers: dict[Hashable, int] = field(default_factory=dict)
+    """Each insert's position in the two lists."""
     sent: list[Operation] = field(default_factory=list)
-    known: list[Operation | None] = field(default_factory=list)
+    acknowledged: list[Operation | None] = field(default_factory=list)
 
     def add(self, name: Hashable, op: Operation) -> None:
         number = self.numbers.setdefault(name, len(self.numbers))
         if number == len(self.sent):
             self.sent.append(op)
-            self.known.append(None)
-        before = self.known[number]
+            self.acknowledged.append(None)
+        before = self.acknowledged[number]
         if op.outcome is EventType.OK and (before is None or op.returned < before.returned):
-            self.known[number] = op
+            self.acknowledged[number] = op
 
-    def known_at(self, removed: Iterable[Hashable]) -> NDArray[np.int64]:
+    def acknowledged_at(self, removed: Iterable[Hashable]) -> NDArray[np.int64]:
         """Returns when each insert was acknowledged; PENDING for removed elements, which may be missing."""
-        times = np.array([PENDING if op is None else op.returned for op in self.known], dtype=np.int64)
+        times = np.array([PENDING if op is None else op.returned for op in self.acknowledged], dtype=np.int64)
         times[[self.numbers[name] for name in removed if name in self.numbers]] = PENDING
         return times
 
@@ -93,9 +94,9 @@ def _check_set(key: str | None, operations: Sequence[Operation], findings: Findi
         if op.f in INSERTS:
             inserts.add(canonical(op.value), op)
     removed = {canonical(op.value) for op in operations if op.f == "remove"}
-    sent = np.array([op.invoked for op in inserts.sent], dtype=np.int64)
-    known = inserts.known_at(removed)
-    ordered = np.sort(known)
+    sent_at = np.array([op.invoked for op in inserts.sent], dtype=np.int64)
+    acknowledged_at = inserts.acknowledged_at(removed)
+    acknowledgements = np.sort(acknowledged_at)
     checked = 0
     for read in operations:
         if read.f != "read" or read.outcome is not EventType.OK or read.value is None:
@@ -105,10 +106,12 @@ def _check_set(key: str | None, operations: Sequence[Operation], findings: Findi
         seen = _numbers(inserts.numbers, read.value)
         if len(seen):
             checked += 1
-            latest = int(seen[np.argmax(sent[seen])])
-            if (known[seen] < sent[latest]).sum() < np.searchsorted(ordered, sent[latest]):
-                missed = np.setdiff1d(np.flatnonzero(known < sent[latest]), seen)
-                _report_reversal(findings, key, inserts, read, latest, int(missed[np.argmin(known[missed])]))
+            latest = int(seen[np.argmax(sent_at[seen])])
+            required_count = np.searchsorted(acknowledgements, sent_at[latest])
+            if (acknowledged_at[seen] < sent_at[latest]).sum() < required_count:
+                missed = np.setdiff1d(np.flatnonzero(acknowledged_at < sent_at[latest]), seen)
+                oldest_missed = int(missed[np.argmin(acknowledged_at[missed])])
+                _report_reversal(findings, key, inserts, read, latest=latest, missed=oldest_missed)
     return checked
 
 
@@ -132,33 +135,33 @@ def _check_groups(transactions: Sequence[Operation], findings: Findings) -> int:
     for read in transactions:
         if read.outcome is not EventType.OK:
             continue
-        observed = [(number, seen) for name, seen in _reads(read) if (number := inserts.numbers.get(name)) is not None]
+        observed = [(inserts.numbers[name], what) for name, what in _reads(read) if name in inserts.numbers]
         seen = [number for number, what in observed if what is not None]
         if seen:
             checked += 1
             latest = max(seen, key=lambda number: inserts.sent[number].invoked)
             missed = [number for number, what in observed if what is None and _before(inserts, number, latest)]
             if missed:
-                _report_reversal(findings, read.key, inserts, read, latest, missed[0])
+                _report_reversal(findings, read.key, inserts, read, latest=latest, missed=missed[0])
     return checked
 
 
 def _reads(op: Operation) -> list[tuple[Hashable, Any]]:
-    own = {qualified_key(op, key) for f, key, _ in op.value if f == "w"}
-    return [
-        (qualified_key(op, key), seen) for f, key, seen in op.value if f == "r" and qualified_key(op, key) not in own
-    ]
+    """Returns the keys that a transaction read without writing them, with the values that it saw."""
+    written = {qualified_key(op, key) for f, key, _ in op.value if f == "w"}
+    reads = [(qualified_key(op, key), seen) for f, key, seen in op.value if f == "r"]
+    return [(name, seen) for name, seen in reads if name not in written]
 
 
 def _before(inserts: _Inserts, one: int, other: int) -> bool:
-    known = inserts.known[one]
-    return known is not None and known.returned < inserts.sent[other].invoked
+    acknowledged = inserts.acknowledged[one]
+    return acknowledged is not None and acknowledged.returned < inserts.sent[other].invoked
 
 
 def _report_reversal(
-    findings: Findings, key: str | None, inserts: _Inserts, read: Operation, latest: int, missed: int
+    findings: Findings, key: str | None, inserts: _Inserts, read: Operation, *, latest: int, missed: int
 ) -> None:
-    first, second = inserts.known[missed], inserts.sent[latest]
+    first, second = inserts.acknowledged[missed], inserts.sent[latest]
     assert first is not None
     text = (
         f"process {first.process}'s insert of {_what(first)} was acknowledged {at(first.done_ns)}, before "

@@ -54,8 +54,7 @@ def _violations(operations: Sequence[Operation]) -> Iterator[Violation]:
     won = {owner: op for owner, op in claims.items() if op.outcome is EventType.OK and op.matched}
     evidence = dict(won)  # an operation that shows that each owner's claim committed
     for read in (op for op in operations if op.f == "read" and op.outcome is EventType.OK):
-        owners = read.value if isinstance(read.value, list) else [] if read.value is None else [read.value]
-        shown = [*map(canonical, owners)]
+        shown = [*map(canonical, _owners(read))]
         for owner in shown:
             claim = claims.get(owner)
             if claim is None or shown.count(owner) > 1:
@@ -71,7 +70,14 @@ def _violations(operations: Sequence[Operation]) -> Iterator[Violation]:
                 kind = "missed-own-claim" if claim.process == read.process else "missed-claim"
                 yield kind, "an acknowledged claim is missing", [claim, read]
     if len(evidence) > 1:
-        yield "two-owners", "several claims succeeded", list({op.invoked: op for op in evidence.values()}.values())
+        distinct = {op.invoked: op for op in evidence.values()}  # one read may show several owners
+        yield "two-owners", "several claims succeeded", list(distinct.values())
+
+
+def _owners(read: Operation) -> Sequence[object]:
+    if read.value is None:
+        return []
+    return read.value if isinstance(read.value, list) else [read.value]
 
 
 def _describe(op: Operation) -> str:

@@ -24,6 +24,7 @@ from raftstorm.checkers.replica_agreement import is_final, settled_reads
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MAX_SUMS: Final = 1 << 22
+"""With more possible values of a counter than this, the check gives up as if it had run out of memory."""
 COUNTER_GUARANTEE: Final = "Every final read is the sum of all acknowledged adds and any of the indeterminate ones."
 
 
@@ -132,15 +133,15 @@ class ConvergentSet:
 
 
 def _awaits_final_reads(operations: Sequence[Operation]) -> bool:
-    """Returns True if our own run has not got to its final reads. Only our runs mark reads as eventual."""
+    """Returns True if a raftstorm run ended before its final reads. Other tools do not mark reads as eventual."""
     return any(op.invoke.read == "eventual" for op in operations) and not _final_reads(operations)
 
 
 def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly | None:
-    seen = {*map(canonical, read.value), *(canonical(op.value) for op in operations if op.f == "remove")}
+    accounted_for = {*map(canonical, read.value), *(canonical(op.value) for op in operations if op.f == "remove")}
     for op in operations:
         acknowledged = op.f == "add" and op.outcome is EventType.OK and op.returned < read.invoked
-        if acknowledged and canonical(op.value) not in seen:
+        if acknowledged and canonical(op.value) not in accounted_for:
             text = f"process {read.process}'s final read lacks {value(op.value)}, which process {op.process} had added"
             return Anomaly(kind="not-converged", text=text, operations=[op.invoked, read.invoked], key=read.key)
     return None

@@ -65,26 +65,26 @@ class CounterBounds:
 
 def bounds(operations: Iterable[Operation], initial: int) -> list[Bounds]:
     """Returns the bounds of each successful read, in completion order."""
-    up_sent = up_known = down_sent = down_known = 0
-    before: dict[int, tuple[int, int]] = {}
+    up_sent = up_acknowledged = down_sent = down_acknowledged = 0  # A, a, S and s in the module's docstring
+    before: dict[int, tuple[int, int]] = {}  # a(i) and s(i) for each read in progress
     found = []
     for _, returned, op in _endpoints(operations):
         if op.f == "add":
             up, down = max(op.value, 0), min(op.value, 0)
             if returned:
-                up_known, down_known = up_known + up, down_known + down
+                up_acknowledged, down_acknowledged = up_acknowledged + up, down_acknowledged + down
             else:
                 up_sent, down_sent = up_sent + up, down_sent + down
         elif returned:
             up_then, down_then = before.pop(op.invoked)
             found.append(Bounds(op, initial, initial + up_then + down_sent, initial + up_sent + down_then))
         else:
-            before[op.invoked] = up_known, down_known
+            before[op.invoked] = up_acknowledged, down_acknowledged
     return found
 
 
 def _endpoints(operations: Iterable[Operation]) -> list[tuple[int, bool, Operation]]:
-    """Returns the invocations and acknowledgements in history order."""
+    """Returns the invocations and acknowledgements in history order, as (event index, is a response, operation)."""
     endpoints = []
     for op in operations:
         if op.outcome is EventType.FAIL or op.f not in ("add", "read"):
@@ -126,13 +126,13 @@ def _counterexample(bound: Bounds, operations: Sequence[Operation]) -> list[Oper
         return []
     sign = 1 if kind == "counter-too-low" else -1
     adds = [op for op in operations if op.f == "add" and op.outcome is not EventType.FAIL]
-    back = [op for op in adds if op.value * sign < 0 and op.invoked < read.returned]
-    sure = [op for op in adds if op.value * sign > 0 and op.returned < read.invoked]
-    short = sign * (read.value - bound.initial) - sum(sign * op.value for op in back)
-    past: list[Operation] = []
-    for op in sorted(sure, key=lambda op: -sign * op.value):
-        if short < 0:
+    backward = [op for op in adds if op.value * sign < 0 and op.invoked < read.returned]
+    forward = [op for op in adds if op.value * sign > 0 and op.returned < read.invoked]
+    distance = sign * (read.value - bound.initial) - sum(sign * op.value for op in backward)
+    needed: list[Operation] = []
+    for op in sorted(forward, key=lambda op: -sign * op.value):  # largest first
+        if distance < 0:
             break
-        past.append(op)
-        short -= sign * op.value
-    return [*back, *past] if len(back) + len(past) < MAX_LISTED else []
+        needed.append(op)
+        distance -= sign * op.value
+    return [*backward, *needed] if len(backward) + len(needed) < MAX_LISTED else []

@@ -35,6 +35,7 @@ from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "A request that is sent several times takes effect once, and its responses agree."
 WEAK: Final = ("sequential", "stale", "eventual")
+"""The modes of reads that may be stale."""
 AT_LEAST_ONCE: Final = "Every acknowledged request takes effect at least once, and no failed one does."
 
 
@@ -56,8 +57,8 @@ class ExactlyOnce:
         tally = Counter[str]()
         settled = _settled_index(recording.history.nemesis)
         for key, operations in by_key(recording.history.operations).items():
-            own = [renamed for op in operations if (renamed := self._renamed(op)) is not None]
-            _Requests(key, own, findings, tally).check(budget, settled, allow_duplicates=self.at_least_once)
+            set_operations = [renamed for op in operations if (renamed := self._renamed(op)) is not None]
+            _Requests(key, set_operations, findings, tally).check(budget, settled, allow_duplicates=self.at_least_once)
         return findings.result(
             self.name,
             AT_LEAST_ONCE if self.at_least_once else GUARANTEE,
@@ -114,6 +115,10 @@ class _Requests:
                 "but it had not been sent or had failed"
             )
             self._findings.report("never-sent", text, read, key=self._key, request=element)
+        self._check_losses(observations, outcomes, settled)
+
+    def _check_losses(self, observations: SetObservations, outcomes: Outcomes, settled: int) -> None:
+        """Reports the requests that a decisive read missed: one that cannot be stale, or that began after `settled`."""
         names = list(observations.numbers)
         reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
         decisive = max((op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > settled), default=-1)
@@ -130,10 +135,10 @@ class _Requests:
         self._tally["effective"] += int((observations.known < PENDING).sum())
 
     def _check_responses(self, attempts: Iterable[Operation]) -> None:
-        known = [op for op in attempts if op.outcome is EventType.OK]
-        for op in known[1:]:
-            if _differ(known[0], op):
-                self._report_different_responses(known[0], op)
+        acknowledged = [op for op in attempts if op.outcome is EventType.OK]
+        for op in acknowledged[1:]:
+            if _differ(acknowledged[0], op):
+                self._report_different_responses(acknowledged[0], op)
 
     def _report_different_responses(self, one: Operation, other: Operation) -> None:
         text = (
@@ -144,12 +149,12 @@ class _Requests:
 
     def _report_duplicate(self, read: Operation) -> None:
         counts = Counter(map(canonical, read.value))
-        name, often = next((name, count) for name, count in counts.items() if count > 1)
+        name, occurrences = next((name, count) for name, count in counts.items() if count > 1)
         attempts = self._attempts.get(name, [])
 
         what = value(attempts[0].value) if attempts else value(str(name))
         text = (
-            f"the request {what} was sent {times(len(attempts))}, but took effect {times(often)} according to "
+            f"the request {what} was sent {times(len(attempts))}, but took effect {times(occurrences)} according to "
             f"process {read.process}'s read {at(read.done_ns)}"
         )
         self._findings.report("took-effect-twice", text, *attempts[:MAX_LISTED], read, key=self._key)
@@ -157,13 +162,13 @@ class _Requests:
     def _report_lost(self, attempts: list[Operation], read_at: int) -> None:
         def describe() -> Description:
             read = next(op for op in self._operations if op.invoked == read_at)
-            known = [op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked]
-            how = f"was acknowledged to process {known[0].process} {at(known[0].done_ns)}" if known else "was seen"
+            acked = [op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked]
+            how = f"was acknowledged to process {acked[0].process} {at(acked[0].done_ns)}" if acked else "was seen"
             text = (
                 f"the request {value(attempts[0].value)} {how}, and process {read.process}'s read, which began "
                 f"{at(read.invoke.time)}, does not contain it, nor does any later read"
             )
-            return text, (*known[:1], read)
+            return text, (*acked[:1], read)
 
         self._findings.add("lost", describe, key=self._key, request=attempts[0].value)
 

@@ -9,10 +9,10 @@ then needs a majority of every tier. In a sharded system, each replication group
 to its own keys. In both cases, other nodes may elect the leader, so the replicas may need no majority of their own. We
 assume so if a new leader appears during the fault.
 
-**Precision.** The time at which a real fault took effect is known only as an interval. A failover counts from its
-start, but only writes that were invoked after its end count. An isolated leader may acknowledge even those, so a write
-must also go through another node, and complete after the new leader was last seen to follow the old one. The result is
-thus an upper bound, whose resolution depends on the write rate.
+**Precision.** The time at which a real fault took effect is known only as an interval. A failover is measured from the
+start of that interval, but only writes that were invoked after its end count. An isolated leader may acknowledge even
+those, so a write must also go through another node, and complete after the new leader was last seen to follow the old
+one. The result is thus an upper bound, whose resolution depends on the write rate.
 """
 
 from __future__ import annotations
@@ -59,6 +59,7 @@ def measure_failovers(
     load_pauses: Sequence[Period] = (),
 ) -> list[dict[str, Any]]:
     """Returns one row per failover. `meanwhile` lists further outages that began before the first write succeeded."""
+    # An outage is a fault that stops nodes or cuts links, or that may do so without the history showing it.
     outages = [fault for fault in faults if _stopped(fault) or _cut(fault) or fault.effects & OPAQUE]
     if not outages:
         return []
@@ -118,8 +119,9 @@ def _can_elect(group: _Group, fault: FaultInterval, active: Sequence[FaultInterv
     """Returns True if some replica keeps the majorities that a leader needs during a fault."""
     replicas, *supporting = group.tiers
     was_elected = election is not None and election.seen_ns <= fault.until_ns
-    elected_by_others = was_elected and bool(supporting or group.leaders.name)
-    return bool(_with_quorum(replicas, supporting if elected_by_others else group.tiers, [*active, fault]))
+    is_tiered_or_sharded = bool(supporting or group.leaders.name)
+    required_tiers = supporting if was_elected and is_tiered_or_sharded else group.tiers  # see "Tiers and groups"
+    return bool(_with_quorum(replicas, required_tiers, [*active, fault]))
 
 
 def _outlasts(
@@ -184,7 +186,7 @@ def _next_leader(group: ReplicationGroup, time_ns: int) -> str | None:
 
 
 def _next_election(group: ReplicationGroup, old: NodeState, start_ns: int) -> Election | None:
-    """Returns when another node first replaced the `old` leader. In a system without terms, they are all 0."""
+    """Returns when another node first replaced the `old` leader. A system without terms always reports term 0."""
     for new in group.leading_after(start_ns - 1):
         if new.node != old.node and new.term >= old.term:
             states = group.timelines[new.node].states
@@ -193,10 +195,10 @@ def _next_election(group: ReplicationGroup, old: NodeState, start_ns: int) -> El
     return None
 
 
-def _first_write_ns(served: Sequence[Operation], invoked_ns: int, done_after_ns: int, old_leader: str) -> int | None:
+def _first_write_ns(served: Sequence[Operation], sent_after_ns: int, done_after_ns: int, old_leader: str) -> int | None:
     """Returns the first completion of a write through another node, among those invoked and done after these times."""
     writes = islice(served, bisect_left(served, done_after_ns, key=attrgetter("done_ns")), None)
-    return next((op.done_ns for op in writes if op.invoke.time > invoked_ns and op.node != old_leader), None)
+    return next((op.done_ns for op in writes if op.invoke.time > sent_after_ns and op.node != old_leader), None)
 
 
 def _removes_leader(

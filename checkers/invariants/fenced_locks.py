@@ -80,19 +80,19 @@ class _Lock:
     def __init__(
         self, key: str | None, operations: Iterable[Operation], findings: Findings, crashes: Mapping[int, int]
     ) -> None:
-        own = [op for op in operations if op.f in ("acquire", "release", "use")]
+        relevant = [op for op in operations if op.f in ("acquire", "release", "use")]
         self.key = key
-        self.acquires = [op for op in own if op.f == "acquire" and op.outcome is EventType.OK]
-        self._unknown_acquires = [op for op in own if op.f == "acquire" and op.outcome is EventType.INFO]
-        self._releases = [op for op in own if op.f == "release"]
-        self._uses = [op for op in own if op.f == "use" and op.outcome is EventType.OK]
+        self.acquires = [op for op in relevant if op.f == "acquire" and op.outcome is EventType.OK]
+        self._unknown_acquires = [op for op in relevant if op.f == "acquire" and op.outcome is EventType.INFO]
+        self._releases = [op for op in relevant if op.f == "release"]
+        self._uses = [op for op in relevant if op.f == "use" and op.outcome is EventType.OK]
         self._findings = findings
         self._crashes = crashes
 
     def check_holders(self, lease: bool) -> list[int]:
         """Returns each hold's overlap with earlier ones, in ns. Reports overlaps unless the lock is a lease."""
         overlaps = []
-        longest: Hold | None = None
+        longest: Hold | None = None  # of the holds so far, the one that ends last
         for hold in sorted(self._holds(), key=lambda hold: hold.acquire.returned):
             if longest is not None and hold.acquire.returned < longest.until:
                 overlaps.append(_overlap_ns(longest, hold))
@@ -133,43 +133,45 @@ class _Lock:
         self._findings.report("holder-told-not-held", text, hold.acquire, release, key=self.key)
 
     def check_tokens(self) -> None:
-        self._check_given()
+        self._check_issued()
         released = [op for op in self._releases if op.outcome is EventType.OK]
         self._check_stale(released, self.acquires, "was issued")
         self._check_stale(self._uses, self._uses, "was accepted")
         self._check_released(released)
 
-    def _check_given(self) -> None:
-        first: dict[object, Operation] = {}
+    def _check_issued(self) -> None:
+        first_by_token: dict[object, Operation] = {}
         for op in self.acquires:
-            other = first.setdefault(op.value, op) if op.value is not None else op
+            other = first_by_token.setdefault(op.value, op) if op.value is not None else op
             if other is not op:
-                self._add("token-used-twice", other, op, f"received the token {value(op.value)} too")
+                self._report_tokens("token-used-twice", other, op, f"received the token {value(op.value)} too")
         for op, greatest in _greatest_before(self.acquires, self.acquires):
             if greatest.value > op.value:
-                self._add("token-went-back", greatest, op, f"received the token {op.value} after that")
+                self._report_tokens("token-went-back", greatest, op, f"received the token {op.value} after that")
 
     def _check_stale(self, accepted: Sequence[Operation], newer: Sequence[Operation], how: str) -> None:
         for op, greatest in _greatest_before(accepted, newer):
             if greatest.value > op.value:
                 what = "release" if op.f == "release" else "use"
-                self._add(
+                self._report_tokens(
                     "stale-token-accepted", greatest, op, f"had its {what} with the token {op.value} accepted", how
                 )
 
     def _check_released(self, released: Sequence[Operation]) -> None:
-        given: dict[object, list[Operation]] = defaultdict(list)
+        """Checks that each accepted release has an acquire of its own, which was invoked before it returned."""
+        acquires: dict[object, list[Operation]] = defaultdict(list)
         for op in self.acquires:
-            given[_owner(op)].append(op)
-        before: Counter[object] = Counter()
-        last: dict[object, Operation] = {}
+            acquires[_owner(op)].append(op)
+        release_counts: Counter[object] = Counter()
+        last_release: dict[object, Operation] = {}
         for op in sorted(released, key=lambda op: op.returned):
             owner = _owner(op)
-            sources = bisect_left(given[owner], op.returned, key=lambda acquire: acquire.invoked)
-            if before[owner] >= sources and not (sources == 0 and self._may_hold(op)):
-                self._report_bad_release(op, last.get(owner))
-            before[owner] += 1
-            last[owner] = op
+            acquire_count = bisect_left(acquires[owner], op.returned, key=lambda acquire: acquire.invoked)
+            is_matched = release_counts[owner] < acquire_count or (acquire_count == 0 and self._may_hold(op))
+            if not is_matched:
+                self._report_bad_release(op, last_release.get(owner))
+            release_counts[owner] += 1
+            last_release[owner] = op
 
     def _may_hold(self, release: Operation) -> bool:
         """Returns True if the release may belong to an indeterminate acquire."""
@@ -184,7 +186,7 @@ class _Lock:
 
         self._findings.add("released-without-holding" if before is None else "released-twice", describe, key=self.key)
 
-    def _add(self, kind: str, one: Operation, other: Operation, what: str, how: str = "was issued") -> None:
+    def _report_tokens(self, kind: str, one: Operation, other: Operation, what: str, how: str = "was issued") -> None:
         text = (
             f"the token {value(one.value)} {how} to process {one.process} {at(one.done_ns)}, and process "
             f"{other.process} {what} {at(other.done_ns)}"
@@ -217,16 +219,16 @@ def _overlap_ns(one: Hold, other: Hold) -> int:
 
 
 def _greatest_before(operations: Sequence[Operation], others: Sequence[Operation]) -> list[tuple[Operation, Operation]]:
-    """Pairs each operation with the greatest token acknowledged before it began."""
-    known = sorted((op for op in others if type(op.value) is int), key=lambda op: op.returned)
+    """Pairs each operation with the one of `others` that has the greatest token among those completed before it."""
+    completed = sorted((op for op in others if type(op.value) is int), key=lambda op: op.returned)
     found, position = [], 0
     greatest: Operation | None = None
     for op in operations:
         if type(op.value) is not int:
             continue
-        while position < len(known) and known[position].returned < op.invoked:
-            if greatest is None or known[position].value > greatest.value:
-                greatest = known[position]
+        while position < len(completed) and completed[position].returned < op.invoked:
+            if greatest is None or completed[position].value > greatest.value:
+                greatest = completed[position]
             position += 1
         if greatest is not None:
             found.append((op, greatest))

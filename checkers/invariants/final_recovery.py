@@ -72,7 +72,7 @@ def excuse_slow_recovery(result: Result) -> Result:
 def track_silences(recording: Recording, run: RunOutline) -> Silences:
     """Returns the state of the nodes at the end of a run."""
     silences = Silences(run.client_nodes, durable=run.recovery is None or run.recovery.durable)
-    # A system that needs a hook in order to recover gets it just before the final reads. Its silences count from then.
+    # An assisted system needs a hook to recover, which runs just before the final reads. Its silences count from then.
     assisted_ns = run.final_reads_ns if run.recovery is not None and run.recovery.assisted else None
     sources: list[Sequence[Event | Mapping[str, Any]]] = [recording.history.events, recording.statuses]
     for record in merge(*sources, key=_time_of):
@@ -119,9 +119,10 @@ def _unrecovered(recording: Recording, run: RunOutline, healed: Event, crashed: 
         if silence.length_s >= limit_s and silence.until_ns > healed.time
     }
     leaderless = list(_leaderless(recording, last_disturbance, limit_s, slack_s=POLL_GAP_S))
-    if not leaderless and CLUSTER not in silent:
+    has_cluster_recovered = not leaderless and CLUSTER not in silent
+    if has_cluster_recovered:
         return [_silence_anomaly(node, silent[node], polls, limit_s) for node in sorted(silent) if node not in crashed]
-    if crashed or CLUSTER in silences.excused():
+    if crashed or CLUSTER in silences.excused():  # a reported crash, or lost data, explains the cluster's failure
         return []
     return leaderless or [_silence_anomaly(CLUSTER, silent[CLUSTER], polls, limit_s)]
 
@@ -141,8 +142,8 @@ def _after_healing(recording: Recording, healed: Event, limit_s: float) -> Itera
     yield from _leaderless(recording, healed, limit_s, end_ns)
     polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
     groups = polled_groups(polls, nemesis)
-    for name, own in (polls_by_group(polls) or {"": polls}).items():
-        after = [poll for poll in own if poll["time"] > healed.time]
+    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():  # "" is an unsharded cluster
+        after = [poll for poll in group_polls if poll["time"] > healed.time]
         leaders = _lasting_leaders(after, min(limit_s, SEVERAL_LEADERS_S))
         if len(groups[name].usual_leaders) == 1 and len(leaders) > 1:
             text = (
@@ -162,11 +163,11 @@ def _leaderless(
     if after.type is not EventType.OK:
         return
     polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
-    for name, own in (polls_by_group(polls) or {"": polls}).items():
-        serving_ns = [poll["time"] for poll in own if poll.get("role") in SERVING_ROLES]
+    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():
+        serving_ns = [poll["time"] for poll in group_polls if poll.get("role") in SERVING_ROLES]
         has_served_before = bool(serving_ns) and serving_ns[0] <= after.time
         recovered_ns = next((time for time in serving_ns if time > after.time), inf)
-        outage_polls = [poll for poll in own if after.time < poll["time"] < recovered_ns]
+        outage_polls = [poll for poll in group_polls if after.time < poll["time"] < recovered_ns]
         if not has_served_before or not outage_polls:
             continue
         until_ns = outage_polls[-1]["time"]

@@ -63,8 +63,10 @@ class Findings:
         self.allowed = [
             kind for kind in self._explanations if expected and self._expected not in self._ruled_out([kind])
         ]
+        """The kinds of finding that the expected level permits."""
 
     def __bool__(self) -> bool:
+        """Returns True if there is a violation."""
         return any(kind not in self.allowed for kind in self.counts)
 
     def add(self, kind: str, describe: Callable[[], Description], *, key: str | None = None, **details: Any) -> None:
@@ -83,7 +85,9 @@ class Findings:
         self, name: str, guarantee: str, *, operations: int, unknown: str | None = None, **details: Any
     ) -> Result:
         """Builds the result: invalid if there are violations, else unknown if a reason is given, else valid."""
-        verdict = Verdict.INVALID if self else Verdict.UNKNOWN if unknown else Verdict.VALID
+        verdict = Verdict.UNKNOWN if unknown else Verdict.VALID
+        if self:
+            verdict = Verdict.INVALID
         result = Result(
             checker=name,
             verdict=verdict,
@@ -109,4 +113,5 @@ class Findings:
         }
 
     def _ruled_out(self, kinds: Iterable[str]) -> set[str]:
+        """Returns the levels that these findings refute. "garbage-read" is an anomaly that every level forbids."""
         return levels.ruled_out(self._explanations.get(kind, "garbage-read") for kind in kinds)

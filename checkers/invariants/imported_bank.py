@@ -72,7 +72,7 @@ class BankFromFile:
 def _unknown_reason(tally: Counter[str]) -> str | None:
     if tally["transfers"] and not tally["reads"]:
         return "no bank was read"
-    if tally["alone"]:
+    if tally["read_only_once"]:
         return "a bank was read only once, and its total is not known: give it with --initial"
     return None
 
@@ -83,10 +83,11 @@ class _BankCheck:
     def __init__(self, rules: BankFromFile, key: str | None, findings: Findings, tally: Counter[str]) -> None:
         self._rules, self._key, self._findings, self._tally = rules, key, findings, tally
         self._total: int | None = rules.initial if is_integer(rules.initial) else None
-        self._total_of: list[Operation] = []
+        self._total_shown_by: list[Operation] = []
         """The read that showed the total, if it is not given."""
         self._initial = None if self._total is not None else _balances(rules.initial)
-        self._initial_of: list[Operation] = []
+        self._initial_shown_by: list[Operation] = []
+        """The read that showed the initial balances, if they are not given."""
         if self._initial is not None:
             self._total = sum(self._initial.values())
 
@@ -97,9 +98,10 @@ class _BankCheck:
         reads.sort(key=lambda op: op.returned)
         self._tally["transfers"] += sum(op.outcome is EventType.OK for op in begun)
         self._tally["reads"] += len(reads)
-        self._tally["alone"] += len(reads) == 1 and self._total is None
+        if len(reads) == 1 and self._total is None:
+            self._tally["read_only_once"] += 1
         _reject_unlisted_accounts(reads, begun)
-        endpoints = [op.invoked for op in begun]
+        invocations = [op.invoked for op in begun]
         for number, read in enumerate(reads):
             if number % 256 == 0:
                 budget.spend()
@@ -107,19 +109,24 @@ class _BankCheck:
             if balances is None:
                 self._add("not-balances", read, "not a number for every account")
             elif self._check_read(read, balances):
-                count = bisect(endpoints, read.returned)
-                self._tally["snapshots_undecided"] += count > MAX_TRANSFERS
-                self._tally["unmatched"] += count > MAX_TRANSFERS and self._initial is not None
+                count = bisect(invocations, read.returned)
                 if count <= MAX_TRANSFERS:
                     self._explain(read, balances, begun[:count])
+                else:
+                    self._count_undecided()
+
+    def _count_undecided(self) -> None:
+        self._tally["snapshots_undecided"] += 1
+        if self._initial is not None:  # without the initial balances, no search would have been made anyway
+            self._tally["unmatched"] += 1
 
     def _check_read(self, read: Operation, balances: Balances) -> bool:
-        """Checks a read's total and signs, and reports it if they are wrong."""
+        """Returns True if a read's total and signs are right, and otherwise reports it."""
         total = sum(balances.values())
         if self._total is None:
-            self._total, self._total_of = total, [read]
+            self._total, self._total_shown_by = total, [read]
         if total != self._total:
-            self._add("wrong-total", read, f"{total:,} in total instead of {self._total:,}", self._total_of)
+            self._add("wrong-total", read, f"{total:,} in total instead of {self._total:,}", self._total_shown_by)
             return False
         below = [account for account, balance in balances.items() if balance < 0]
         if below and not self._rules.negative_allowed:
@@ -130,17 +137,19 @@ class _BankCheck:
     def _explain(self, read: Operation, balances: Balances, begun: Sequence[Operation]) -> None:
         """Checks that some subset of the `begun` transfers produces the balances."""
         if self._initial is None and not begun:
-            self._initial, self._initial_of = balances, [read]
+            self._initial, self._initial_shown_by = balances, [read]
         if self._initial is None:
             return
         explained = _explained(self._initial, balances, begun)
-        self._tally["snapshots_undecided" if explained is None else "snapshots_explained"] += explained is not False
-        self._tally["unmatched"] += explained is None
-        if explained is False:
+        if explained is None:
+            self._count_undecided()
+        elif explained:
+            self._tally["snapshots_explained"] += 1
+        else:
             problem = (
                 f"no subset of the {len(begun):,} transfers invoked by then produces that from {value(self._initial)}"
             )
-            self._add("no-snapshot", read, problem, self._initial_of, begun if len(begun) < MAX_LISTED else ())
+            self._add("no-snapshot", read, problem, self._initial_shown_by, begun if len(begun) < MAX_LISTED else ())
 
     def _add(
         self,

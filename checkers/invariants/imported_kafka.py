@@ -35,7 +35,7 @@ class KafkaFromFile(LogOffsets):
     max_unseen_share: float = 0.05
     """Maelstrom does not require polls to be recent, and its final ones often miss the last few messages."""
     rebalances: bool = False
-    """True lets a subscriber's position move between any two polls, once it has shared its group."""
+    """True lets a subscriber's position move between any two polls, once there has been a second subscriber."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         """The verdict is unknown if only the rebalancing of a consumer group could explain the anomalies."""
@@ -48,7 +48,8 @@ class KafkaFromFile(LogOffsets):
     def logs(self, history: History, findings: Findings) -> Iterator[Log]:
         reader = _Reader(findings, self.rebalances)
         consumers: dict[int, _Consumer] = defaultdict(_Consumer)
-        names_clients = "process" in history.mapping or "start" not in history.mapping  # rows need not
+        # Events always name their client. A file with one row per operation, which has start times, need not.
+        names_clients = "process" in history.mapping or "start" not in history.mapping
         for index in range(len(history.operations)):  # iterating would keep all operations in memory
             op = history.operations[index]
             client = history.clients.get(op.process, op.process)
@@ -97,7 +98,7 @@ class _Reader:
         if op.outcome is _OK and op.f != "crash":
             keys = [*map(str, op.value)] if isinstance(op.value, list) else [op.key]
         consumer.positions = {key: offset for key, offset in consumer.positions.items() if key in keys}
-        start = op.invoke.log_index if op.log_index is None else op.log_index
+        start = op.invoke.log_index if op.log_index is None else op.log_index  # the offset of a seek, if any
         if start is not None:
             consumer.positions = dict.fromkeys(keys, start)
         self._subscribers.discard(consumer)

@@ -41,9 +41,7 @@ class _Period(NamedTuple):
 
 
 class _Streak(NamedTuple):
-    """Consecutive failed acquires during one fault-free period, in which `holder` was the last to be granted
-    the lock.
-    """
+    """Consecutive refused acquires in one calm period. `holder` is the last grant or renewal before them."""
 
     holder: Operation
     period: _Period
@@ -97,13 +95,16 @@ class LeaseExpiry:
 def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:
     grants = sorted((op for op in acquires if op.outcome is EventType.OK), key=lambda op: op.invoke.time)
     requested_ns = [op.invoke.time for op in grants]
-    latest_grants = list(accumulate(grants, _completed_later))
+    latest_grants = list(accumulate(grants, _completed_later))  # at i, the last to complete among grants[: i + 1]
     streak: _Streak | None = None
     for refusal in sorted(filter(_is_prompt_refusal, acquires), key=lambda op: op.invoke.time):
         begin_ns, end_ns = refusal.invoke.time, refusal.done_ns
-        count = bisect_right(requested_ns, end_ns)
+        grant_count = bisect_right(requested_ns, end_ns)
         period = next((each for each in periods if each.begin_ns <= begin_ns and end_ns <= each.end_ns), None)
-        if not count or period is None or (holder := latest_grants[count - 1]).done_ns > begin_ns:
+        if not grant_count or period is None:
+            continue
+        holder = latest_grants[grant_count - 1]
+        if holder.done_ns > begin_ns:  # the refusal overlaps a grant, so it is unclear which lease it met
             continue
         if streak and streak.holder is holder and streak.period is period and _follows(streak.refusals[-1], refusal):
             streak.refusals.append(refusal)

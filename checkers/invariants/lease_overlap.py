@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections import defaultdict
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import accumulate, groupby
 from typing import Any, Final, NamedTuple
@@ -57,35 +57,34 @@ class LeaseTimes:
         if recording.history.timed:
             for key, operations in by_key(recording.history.operations).items():
                 budget.spend()
-                own = list(operations)
-                releases = _releases(own)
-                for change in _changes(own):
+                releases = _releases(operations)
+                for change in _changes(operations):
                     changes += 1
-                    ended = (*releases.get(change.before.value, ()), *releases.get(None, ()))
-                    if self._is_early(change, ended):
+                    if self._ended_early(change.before, change.witness, releases):
                         self._report(findings, key, change)
-                for renewal, witness in _renewal_ends(own):
-                    ended = (*releases.get(renewal.invoke.value, ()), *releases.get(None, ()))
-                    if self._is_early(_Change(renewal, witness, witness), ended):
+                for renewal, witness in _renewal_ends(operations):
+                    if self._ended_early(renewal, witness, releases):
                         self._report_renewal(findings, key, renewal, witness, stalls)
-                renewals += sum(op.f == "renew" and op.outcome is EventType.OK for op in own)
+                renewals += sum(op.f == "renew" and op.outcome is EventType.OK for op in operations)
         counted: dict[str, Any] = {"renewals": renewals} if renewals else {}
         return findings.result(self.name, GUARANTEE, operations=changes, lasts_s=self.lasts_s, **counted)
 
-    def _is_early(self, change: _Change, releases: Iterable[Operation]) -> bool:
-        had_ns = change.witness.done_ns
-        held_ns = had_ns - change.before.invoke.time
-        return held_ns < self.lasts_s * 1e9 and all(release.invoke.time > had_ns for release in releases)
+    def _ended_early(
+        self, grant: Operation, witness: Operation, releases: Mapping[int | None, Sequence[Operation]]
+    ) -> bool:
+        """Returns True if a grant or renewal was over too soon, as the `witness` shows, and had not been released."""
+        token = grant.invoke.value if grant.f == "renew" else grant.value
+        possible_releases = (*releases.get(token, ()), *releases.get(None, ()))
+        was_released = any(release.invoke.time <= witness.done_ns for release in possible_releases)
+        return witness.done_ns - grant.invoke.time < self.lasts_s * 1e9 and not was_released
 
     def _report(self, findings: Findings, key: str | None, change: _Change) -> None:
         before, after, witness = change
 
         text = (
             f"process {before.process} asked for the lock {at(before.invoke.time)} and acquired it with the token "
-            f"{value(before.value)}, and by {seconds(witness.done_ns)} process {after.process} "
-            "had it with "
-            f"the token {value(after.value)}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had released "
-            "it"
+            f"{value(before.value)}, and by {seconds(witness.done_ns)} process {after.process} had it with the token "
+            f"{value(after.value)}: a lease lasts at least {self.lasts_s:.3g} s, and nobody had released it"
         )
         findings.report("lease-ended-early", text, before, after, witness, key=key, tokens=[before.value, after.value])
 
@@ -124,10 +123,10 @@ def _renewal_ends(operations: Sequence[Operation]) -> Iterator[tuple[Operation, 
                 last[token] = op
             elif op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "not-held":
                 refused[token].append(op)
-    given = sorted(filter(_is_grant, operations), key=lambda op: op.value) if last else []
-    earliest = list(accumulate(reversed(given), _completed_first))[::-1]
+    grants = sorted(filter(_is_grant, operations), key=lambda op: op.value) if last else []
+    earliest = list(accumulate(reversed(grants), _completed_first))[::-1]  # at i, the first to complete of grants[i:]
     for token, renewal in last.items():
-        later = bisect_left(given, token + 1, key=lambda op: op.value)
+        later = bisect_left(grants, token + 1, key=lambda op: op.value)
         if witnesses := [*refused[token], *earliest[later : later + 1]]:
             yield renewal, min(witnesses, key=lambda op: op.done_ns)
 
@@ -142,14 +141,15 @@ def _is_grant(op: Operation) -> bool:
 
 def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
     """Yields the changes of holder, newest first."""
-    given = sorted(filter(_is_grant, operations), key=lambda op: op.value, reverse=True)
-    later: tuple[Operation, Operation] | None = None
-    for _, same in groupby(given, key=lambda op: op.value):
-        holders = list(same)  # several only where tokens are used twice, which is another checker's finding
-        if later is not None:
-            yield from (_Change(before, *later) for before in holders)
-        witnesses = holders if later is None else [*holders, later[1]]
-        later = holders[-1], min(witnesses, key=lambda op: op.done_ns)
+    grants = sorted(filter(_is_grant, operations), key=lambda op: op.value, reverse=True)
+    successor: Operation | None = None  # the grant of the next greater token
+    witness: Operation | None = None  # the first response among the grants of all greater tokens
+    for _, same_token in groupby(grants, key=lambda op: op.value):
+        holders = list(same_token)  # several only where tokens are used twice, which is another checker's finding
+        if successor is not None and witness is not None:
+            yield from (_Change(holder, successor, witness) for holder in holders)
+        candidates = holders if witness is None else [*holders, witness]
+        successor, witness = holders[-1], min(candidates, key=lambda op: op.done_ns)
 
 
 def _releases(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:

@@ -212,7 +212,7 @@ class Log:
             if original.offset == offset or allow_duplicates:
                 continue
             extra_offsets[message] += 1
-            if extra_offsets[message] >= self._max_offsets(message):
+            if 1 + extra_offsets[message] > self._max_offsets(message):
                 text = (
                     f"message {_show(message)} has offset {original.offset} in {original.source}, and {offset} in {op}"
                 )
@@ -267,7 +267,8 @@ class Log:
             if not poll.offsets:
                 continue
             start = poll.offsets[0] if poll.start is None else poll.start
-            # Without a start, the poll resumed after other polls. So it skipped whatever nobody saw before its offsets.
+            # A poll without a start resumed where other polls had stopped. So it skipped every lower offset that no
+            # consumer saw.
             while poll.start is None and unseen_ahead and unseen_ahead[0] < start:
                 skipped[unseen_ahead.popleft()] = poll.call
             first = bisect_left(known, start)
@@ -292,13 +293,14 @@ class Log:
 
         A broker may keep the highest commit or the latest, so a commit is certainly replaced only by one that is both
         higher and later."""
-        sources = _CommitsByOffset(self._commits)
+        by_offset = _CommitsByOffset(self._commits)
         running = deque(sorted(self._commits, key=lambda commit: commit.returned))
         completed = _HighestCommits()
         for fetch in self._fetches:
             while running and running[0].returned < fetch.invoked:
                 completed.add(running.popleft())
-            stored_by = sources.last_return(fetch.value, begun_before=fetch.returned)
+            # The event by which all commits that can have stored the fetched offset had returned.
+            stored_by = by_offset.last_return(fetch.value, begun_before=fetch.returned)
             if fetch.value is not None and stored_by is None:
                 text = f"{fetch} returned {value(fetch.value)}, which nobody had committed"
                 self._report("never-committed", text, fetch)
@@ -336,7 +338,7 @@ class _HighestCommits:
 
     def __init__(self) -> None:
         self._commits: list[_Call] = []
-        """Those that are higher than all that began later, in order of invocation."""
+        """In order of invocation, the commits that are higher than every commit that began later."""
 
     def add(self, commit: _Call) -> None:
         later = self.highest_after(commit.invoked)

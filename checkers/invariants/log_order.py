@@ -29,8 +29,8 @@ GUARANTEE: Final = "All readers see the same messages in the same order, which r
 class _Sent:
     """The send attempts of one message, and the range of events within which it was appended."""
 
-    first: int = PENDING
-    known: int = PENDING
+    first_invoked: int = PENDING
+    first_acknowledged: int = PENDING
     sends: list[Operation] = field(default_factory=list)
 
 
@@ -47,10 +47,10 @@ class LogOrder:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
-        read_all = 0
+        read_count = 0
         for key, operations in by_key(recording.history.operations).items():
             reads = [op for op in operations if op.f == self.read and op.outcome is EventType.OK]
-            read_all += len(reads)
+            read_count += len(reads)
             if not reads:
                 continue
             longest = max(reads, key=lambda op: len(op.value))
@@ -60,29 +60,29 @@ class LogOrder:
                 if op is not longest:
                     _compare(key, op, longest, order, findings)
             _check_times(key, longest, order, self._sent(operations), findings)
-        unknown = None if read_all else "nothing was read"
-        return findings.result(self.name, GUARANTEE, operations=read_all, unknown=unknown)
+        unknown = None if read_count else "nothing was read"
+        return findings.result(self.name, GUARANTEE, operations=read_count, unknown=unknown)
 
     def _sent(self, operations: Sequence[Operation]) -> Mapping[Hashable, _Sent]:
         sent: defaultdict[Hashable, _Sent] = defaultdict(_Sent)
         for op in operations:
             if op.f == self.request:
-                one = sent[canonical(op.invoke.value)]
-                one.first = min(one.first, op.invoked)
-                one.known = min(one.known, op.returned if op.outcome is EventType.OK else PENDING)
-                one.sends.append(op)
+                message = sent[canonical(op.invoke.value)]
+                message.sends.append(op)
+                message.first_invoked = min(message.first_invoked, op.invoked)
+                if op.outcome is EventType.OK:
+                    message.first_acknowledged = min(message.first_acknowledged, op.returned)
         return sent
 
 
 def _compare(key: str | None, op: Operation, longest: Operation, order: list[Hashable], findings: Findings) -> None:
-    own = canonical_list(op.value)
-    if own == order[: len(own)]:
+    """Reports a read that is not a prefix of `order`, which holds the messages of the longest read."""
+    messages = canonical_list(op.value)
+    if messages == order[: len(messages)]:
         return
-    position = next(position for position, (one, other) in enumerate(zip(own, order, strict=False)) if one != other)
-
+    position = next(index for index, message in enumerate(messages) if message != order[index])
     text = (
-        f"at position {position + 1}, process {op.process} read {value(op.value[position])} "
-        f"{at(op.done_ns)}, and "
+        f"at position {position + 1}, process {op.process} read {value(op.value[position])} {at(op.done_ns)}, and "
         f"process {longest.process} read {value(longest.value[position])} {at(longest.done_ns)}"
     )
     findings.report("orders-differ", text, op, longest, key=key)
@@ -91,25 +91,26 @@ def _compare(key: str | None, op: Operation, longest: Operation, order: list[Has
 def _check_times(
     key: str | None, read: Operation, order: list[Hashable], sent: Mapping[Hashable, _Sent], findings: Findings
 ) -> None:
-    """Scans backwards for a later message that was acknowledged before an earlier one was sent.
+    """Reports each message that was sent only after one of its successors in the log had been acknowledged.
 
     Only the first copy of a message counts, since a resent one may arrive at any time."""
-    earliest: _Sent | None = None
+    successor: _Sent | None = None  # of the messages further on in the log, the one that was acknowledged first
     for name in reversed(dict.fromkeys(order)):
-        one = sent.get(name)
-        if one is None:  # which is checked elsewhere
+        message = sent.get(name)
+        if message is None:  # `ExactlyOnce` reports a message that was never sent
             continue
-        if earliest is not None and earliest.known < one.first:
-            _reordered(key, read, earliest, one, findings)
-        if earliest is None or one.known < earliest.known:
-            earliest = one
+        if successor is not None and successor.first_acknowledged < message.first_invoked:
+            _report_reordered(key, read, message, successor, findings)
+        if successor is None or message.first_acknowledged < successor.first_acknowledged:
+            successor = message
 
 
-def _reordered(key: str | None, read: Operation, late: _Sent, early: _Sent, findings: Findings) -> None:
-    acknowledged = next(op for op in late.sends if op.outcome is EventType.OK and op.returned == late.known)
-    first = next(op for op in early.sends if op.invoked == early.first)
+def _report_reordered(key: str | None, read: Operation, message: _Sent, successor: _Sent, findings: Findings) -> None:
+    successful = (op for op in successor.sends if op.outcome is EventType.OK)
+    acknowledged = next(op for op in successful if op.returned == successor.first_acknowledged)
+    send = next(op for op in message.sends if op.invoked == message.first_invoked)
     text = (
         f"{value(acknowledged.invoke.value)} was acknowledged {at(acknowledged.done_ns)}, "
-        f"before {value(first.invoke.value)} was sent {at(first.invoke.time)}, and yet comes after it"
+        f"before {value(send.invoke.value)} was sent {at(send.invoke.time)}, and yet comes after it"
     )
-    findings.report("reordered", text, acknowledged, first, read, key=key)
+    findings.report("reordered", text, acknowledged, send, read, key=key)

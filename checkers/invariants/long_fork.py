@@ -43,10 +43,11 @@ class LongFork:
         for op in transactions:
             if op.outcome is EventType.OK:
                 levels = _levels(op, inserts, repeated, findings)
-                snapshots += [Snapshot(op, levels)] if len(levels) > 1 else []
+                if len(levels) > 1:
+                    snapshots.append(Snapshot(op, levels))
         budget.spend()
         for cycle in SnapshotGraph(snapshots).cycles():
-            _fork(findings, cycle, inserts)
+            _report_fork(findings, cycle, inserts)
         return findings.result(
             self.name,
             GUARANTEE,
@@ -77,12 +78,12 @@ def inserted(transactions: Sequence[Operation]) -> tuple[Inserts, set[Hashable]]
 
 
 def _levels(op: Operation, inserts: Inserts, repeated: set[Hashable], findings: Findings) -> dict[Hashable, int]:
-    """Maps each key that a transaction read to 1 if it saw the insert, and to 0 otherwise."""
-    own = {qualified_key(op, key) for f, key, _ in op.value if f == "w"}
+    """Maps each key that a transaction read to 1 if it saw the insert, and to 0 otherwise. Reports invented values."""
+    written = {qualified_key(op, key) for f, key, _ in op.value if f == "w"}
     levels: dict[Hashable, int] = {}
     for f, key, seen in op.value:
         name = qualified_key(op, key)
-        if f != "r" or name in own or name in repeated:
+        if f != "r" or name in written or name in repeated:
             continue
         levels[name] = 0 if seen is None else 1
         if seen is not None and not _was_inserted(inserts.get(name), key, seen, op):
@@ -99,7 +100,7 @@ def _was_inserted(insert: Operation | None, key: Any, seen: Any, read: Operation
     return any(f == "w" and canonical(at_key) == name and canonical(put) == wanted for f, at_key, put in insert.value)
 
 
-def _fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
+def _report_fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
     def describe() -> Description:
         pairs = list(zip(cycle, [*cycle[1:], cycle[0]], strict=True))
         names = [name for one, other in pairs if (name := advanced_object(one, other)) is not None]
@@ -110,6 +111,7 @@ def _fork(findings: Findings, cycle: list[Snapshot], inserts: Inserts) -> None:
 
 
 def _before(one: Snapshot, other: Snapshot) -> str:
+    """Explains why the first read must precede the second."""
     name = advanced_object(one, other)
     assert isinstance(name, tuple)
     return f"process {one.read.process} did not see {value(as_scalar(name[1]))}, and process {other.read.process} did"

@@ -41,15 +41,18 @@ class Monotonic:
         """
         findings = Findings()
         done = [op for op in recording.history.operations if op.outcome is EventType.OK]
-        transactions_of(done)
+        transactions_of(done)  # only to validate their steps
         seen = [Snapshot(op, _levels(op)) for op in done]
         snapshots = [one for one in seen if one.levels and all(map(_is_number, one.levels.values()))]
         non_numeric = sum(bool(one.levels) for one in seen) - len(snapshots)
         budget.spend()
-        order = SnapshotGraph(snapshots)
-        (order.add_real_time if self.order == "real-time" else order.add_processes)()
+        graph = SnapshotGraph(snapshots)
+        if self.order == "real-time":
+            graph.add_real_time()
+        else:
+            graph.add_processes()
         budget.spend()
-        for cycle in order.cycles():
+        for cycle in graph.cycles():
             _report_decrease(findings, cycle)
         return findings.result(
             self.name,
@@ -100,7 +103,7 @@ def _before(one: Snapshot, other: Snapshot) -> str:
             f"began {at(second.invoke.time)}"
         )
     lower, upper = _seen(one.levels, name), _seen(other.levels, name)
-    of = "" if name == (None, None) else f" of {value(name[1])}" if isinstance(name, tuple) else ""
+    of = f" of {value(name[1])}" if isinstance(name, tuple) and name != (None, None) else ""
     return f"process {first.process} saw {lower}{of}, and process {second.process} {upper}"
 
 

@@ -54,6 +54,7 @@ class Recovery:
         self.faults = faults or injected_faults(nemesis)
         self.pauses = load_pauses(nemesis)
         self._unmeasured = [*self.pauses, *idle_periods(operations)]
+        """The periods in which clients sent no requests."""
         self.last_request_ns = max((op.invoke.time for op in operations), default=0)
         self.last_write_ns = max((op.invoke.time for op in operations if is_write(op)), default=0)
 
@@ -132,8 +133,8 @@ def by_kind(rows: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
         if row["lifted_s"] is not None:
             kinds.setdefault(row["kind"], []).append(row)
     return [
-        {"kind": kind, "lifted": len(own)} | {name: _median_and_max([row[name] for row in own]) for name in TIMES}
-        for kind, own in kinds.items()
+        {"kind": kind, "lifted": len(healed)} | {name: _median_and_max([row[name] for row in healed]) for name in TIMES}
+        for kind, healed in kinds.items()
     ]
 
 

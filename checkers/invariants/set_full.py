@@ -51,16 +51,16 @@ class SetFull:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, tally = Findings(), _Tally()
         checked, nemesis = 0, recording.history.nemesis
-        is_healed = self.linearizable and any(event.f == HEAL for event in nemesis)
+        consults_most_nodes = self.linearizable and any(event.f == HEAL for event in nemesis)
         for key, operations in by_key(recording.history.operations).items():
             observations = SetObservations(operations, budget)
             checked += observations.reads
             # After the last fault, most nodes may have an element that the node which was read last still lacks.
-            held = _held_by_most_nodes(operations, since=nemesis[-1].index) if is_healed else ()
+            held = _held_by_most_nodes(operations, since=nemesis[-1].index) if consults_most_nodes else ()
             outcomes = Outcomes(observations, held)
             tally.count(key, observations, outcomes)
             reporter = _Reporter(findings, key, observations, outcomes)
-            reporter.report_all(self.linearizable, key not in self.unsettled_keys)
+            reporter.report_all(self.linearizable, is_settled=key not in self.unsettled_keys)
         return findings.result(
             self.name,
             GUARANTEE + (STRICT if self.linearizable else ""),
@@ -96,7 +96,7 @@ class Outcomes:
     The `held` elements are known not to be lost."""
 
     def __init__(self, observations: SetObservations, held: Iterable[Hashable] = ()) -> None:
-        missing, seen = observations.last_missing, observations.last_seen
+        missing, seen = observations.last_missing, observations.last_seen  # event indexes, or NEVER
         self.lost = (missing != NEVER) & (seen < missing)
         self.lost[[observations.numbers[each] for each in held if each in observations.numbers]] = False
         self.stale = (missing != NEVER) & ~self.lost

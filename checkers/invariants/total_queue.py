@@ -84,8 +84,9 @@ class Queue:
     unacknowledged: dict[Hashable, Operation] = field(default_factory=dict)
     """The elements that were received, and whose acknowledgement got no response."""
     abandoned: dict[Hashable, list[Operation]] = field(default_factory=lambda: defaultdict(list))
+    """For each element, the deliveries that were not acknowledged on purpose."""
     confirmed_until: int = PENDING
-    """Only the elements that were acknowledged before this event can be called lost."""
+    """Only the elements whose enqueue returned before this event can be called lost."""
 
 
 @dataclass(frozen=True)
@@ -98,7 +99,7 @@ class TotalQueue:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, tally = Findings(), _Tally()
         checked = redelivered = 0
-        undecided_key = None
+        undecided_key = None  # the first queue in which elements may remain
         lost: list[tuple[Queue, Missing]] = []
         nodes = {_node(op) for op in recording.history.operations if op.outcome is EventType.OK}
         for key, operations in by_key(recording.history.operations).items():
@@ -159,11 +160,13 @@ def _node(op: Operation) -> str | None:
 
 
 def _confirmed_until(queue: Queue, operations: Iterable[Operation], nodes: Iterable[str | None]) -> int:
-    """Returns the last event after which the queue was certainly emptied.
+    """Returns the index of the last event after which the queue was certainly emptied.
 
     That takes a drain that returned elements, or else an empty result or a `not-leader` from every node."""
     rejected = [op for op in operations if op.completion and (op.completion.error or "").startswith(NOT_LEADER)]
-    latest = {_node(op): op.invoked for op in sorted([*queue.empty, *rejected], key=lambda op: op.invoked)}
+    latest: dict[str | None, int] = {}
+    for op in (*queue.empty, *rejected):
+        latest[_node(op)] = max(op.invoked, latest.get(_node(op), -1))
     by_every_node = min((latest.get(node, -1) for node in nodes), default=-1)
     return max([by_every_node, *(op.invoked for op in queue.empty if op.value)])
 
@@ -209,6 +212,7 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
 
 
 def _take(queue: Queue, op: Operation) -> None:
+    """Adds a dequeue, a batch of dequeues or a drain to the queue's operations."""
     if op.outcome is EventType.INFO:
         if op.f not in REMOVALS:
             queue.unknown_drains.append(op)
@@ -254,6 +258,7 @@ def _find_lost(queue: Queue, tally: _Tally) -> list[Missing]:
 
 
 def _find_missing(queue: Queue, tally: _Tally) -> list[Missing]:
+    """Returns the elements that never came out although the queue was found empty, and adds all to the tally."""
     missing = []
     empties = _EmptyObservations(queue.empty)
     for element, enqueues in queue.enqueues.items():
@@ -310,10 +315,10 @@ def _without_dequeue(missing: Sequence[Missing], queue: Queue) -> list[Missing]:
     Any such dequeue suits an element if it was invoked before the queue was found empty. These sets are nested, so
     serving the elements with the earliest deadline first excuses as many as possible (Hall's theorem)."""
     invoked = sorted(op.invoked for op in queue.unknown_dequeues)
-    given, unexplained = 0, []
+    assigned, unexplained = 0, []
     for one in sorted(missing, key=lambda one: one.empty.returned):
-        if given < len(invoked) and invoked[given] < one.empty.returned:
-            given += 1
+        if assigned < len(invoked) and invoked[assigned] < one.empty.returned:
+            assigned += 1
         else:
             unexplained.append(one)
     return unexplained
@@ -342,9 +347,9 @@ def _report_lost(findings: Findings, queue: Queue, missing: Missing, lost: Count
 def _loss_count(queue: Queue, key: str | None, lost: Counter[str | None], enqueued: int) -> str:
     if lost.total() == 1:
         return ""
-    own = sum(op.outcome is EventType.OK for enqueues in queue.enqueues.values() for op in enqueues)
+    total = sum(op.outcome is EventType.OK for enqueues in queue.enqueues.values() for op in enqueues)
     overall = f" ({lost.total():,} of {enqueued:,} in all queues)" if len(lost) > 1 else ""
-    return f"; {key or 'the queue'} lost {lost[key]:,} of its {plural(own, 'acknowledged element')}{overall}"
+    return f"; {key or 'the queue'} lost {lost[key]:,} of its {plural(total, 'acknowledged element')}{overall}"
 
 
 def _report_extra_dequeue(

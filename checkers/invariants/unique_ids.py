@@ -25,9 +25,9 @@ class UniqueIds:
         requests = [op for op in recording.history.operations if op.f == "generate"]
         generated = [op for op in requests if op.outcome is EventType.OK]
         findings = Findings()
-        first: dict[tuple[str | None, Hashable], Operation] = {}
+        first_by_id: dict[tuple[str | None, Hashable], Operation] = {}
         for op in generated:
-            earlier = first.setdefault((op.key, canonical(op.value)), op)
+            earlier = first_by_id.setdefault((op.key, canonical(op.value)), op)
             if earlier is not op:
                 text = (
                     f"process {earlier.process} received the id {value(earlier.value)} {at(earlier.done_ns)}, and "
@@ -41,7 +41,7 @@ class UniqueIds:
             unknown=None if generated else "no id was generated",
             asked_for=len(requests),
             generated=len(generated),
-            different=len(first),
+            different=len(first_by_id),
             range=_range([op.value for op in generated]),
         )
 

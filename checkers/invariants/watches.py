@@ -24,7 +24,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Collection, Hashable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -56,7 +56,8 @@ class Change(NamedTuple):
 
     @property
     def identity(self) -> Hashable:
-        return self.deletes, self.key if self.deletes else canonical(self.value)
+        """A put is identified by its unique value, and a delete by its key."""
+        return self.deletes, (self.key if self.deletes else canonical(self.value))
 
     def __str__(self) -> str:
         return f"the delete of key {self.key}" if self.deletes else value(self.value)
@@ -87,7 +88,11 @@ class WatchedEvents:
             responses += len(feed.responses)
             events += sum(map(len, feed.known.values()))
             caught_up += sum(op.f == "catch-up" for op in feed.responses)
-        unknown = "no watcher caught up" if not caught_up else None if events else "nothing was written"
+        unknown = None
+        if not caught_up:
+            unknown = "no watcher caught up"
+        elif not events:
+            unknown = "nothing was written"
         return findings.result(
             self.name,
             GUARANTEE,
@@ -100,19 +105,19 @@ class WatchedEvents:
 
 
 class _Feed:
-    """The operations on one key. `known` maps each index to the first source of each of its changes."""
+    """The operations on one key."""
 
-    def __init__(self, key: str | None, operations: Iterable[Operation], findings: Findings) -> None:
-        own = list(operations)
+    def __init__(self, key: str | None, operations: Sequence[Operation], findings: Findings) -> None:
         self._key = key
         self._findings = findings
-        self._writes = [op for op in own if op.f == "write"]
+        self._writes = [op for op in operations if op.f == "write"]
         self._put_by = {each.identity: op for op in self._writes for each in _requested(op) if not each.deletes}
         self._acknowledged_at: dict[int, Operation] = {}
         self._index_of: dict[int, int] = {}
-        """The index of each write that has been placed, by the position of its invocation."""
-        self.responses = [op for op in own if op.f in WATCHES and op.outcome is EventType.OK]
+        """The log index of each write that is *placed*, which means that its index is known, by its invocation."""
+        self.responses = [op for op in operations if op.f in WATCHES and op.outcome is EventType.OK]
         self.known: dict[int, dict[Hashable, Source]] = {}
+        """For each log index, the first source of each of its changes, by the change's identity."""
 
     def check(self) -> None:
         self._check_writes()
@@ -134,26 +139,26 @@ class _Feed:
         """Checks that the indexes of writes respect real-time order."""
         completed = [op for op in self._writes if op.outcome is EventType.OK and op.log_index is not None]
         for op in completed:
-            self._index_of[op.invoked] = _at(op)
-            self._acknowledged_at.setdefault(_at(op), op)
+            self._index_of[op.invoked] = _index(op)
+            self._acknowledged_at.setdefault(_index(op), op)
             for change in _made(op):
-                self._learn(_at(op), Source(op, change))
+                self._learn(_index(op), Source(op, change))
         for op, highest in _highest_before(completed):
-            if _at(highest) >= _at(op):
-                self._add(
+            if _index(highest) >= _index(op):
+                self._report(
                     "write-order",
-                    f"{value(op.value)} was written at index {_at(op)}, by a write that began after the write of "
-                    f"{value(highest.value)}, at index {_at(highest)}, had been acknowledged",
+                    f"{value(op.value)} was written at index {_index(op)}, by a write that began after the write of "
+                    f"{value(highest.value)}, at index {_index(highest)}, had been acknowledged",
                     op,
                     highest,
                 )
 
     def _check_order(self, op: Operation) -> None:
-        last, seen = _after(op), set[tuple[int, str | None]]()
+        last, seen = _start_index(op), set[tuple[int, str | None]]()
         for index, received, *key in op.value or ():
             if is_compaction(received):
                 if index <= last + 1:
-                    self._add(
+                    self._report(
                         "false-compaction",
                         f"process {op.process}, watching {_start_text(op)} {_where(op)}, was refused index {last + 1} "
                         f"{at(op.done_ns)}, although only the indexes before {index} had been compacted",
@@ -162,10 +167,10 @@ class _Feed:
                 last = max(last, index - 1)
                 continue
             change = Change(key[0] if key else None, received)
-            again = (index, change.key) in seen or index <= _after(op)
-            if again or index < last:
-                self._add(
-                    "told-twice" if again else "out-of-order",
+            is_repeat = (index, change.key) in seen or index <= _start_index(op)
+            if is_repeat or index < last:
+                self._report(
+                    "told-twice" if is_repeat else "out-of-order",
                     f"process {op.process}, watching {_start_text(op)}, received {change} of index {index} "
                     f"{at(op.done_ns)}, after the event of index {last}",
                     op,
@@ -174,6 +179,7 @@ class _Feed:
             last = max(last, index)
 
     def _learn(self, index: int, source: Source) -> None:
+        """Records a change at an index, or reports that it conflicts with the changes that are known there."""
         sources = self.known.setdefault(index, {})
         if source.change.identity in sources:
             return
@@ -181,7 +187,7 @@ class _Feed:
         if first is source or self._share_a_write(index, [*(each.change for each in sources.values()), source.change]):
             sources[source.change.identity] = source
             return
-        self._add(
+        self._report(
             "different-events",
             f"index {index} has {first.change} according to {_describe_source(first.operation)}, but "
             f"{source.change} according to {_describe_source(source.operation)}",
@@ -197,7 +203,7 @@ class _Feed:
 
     def _check_origin(self, indexes: Sequence[int]) -> None:
         """Checks that each put was written, once, and at the same index as the other puts of its write."""
-        first: dict[Hashable, int] = {}
+        first_index: dict[Hashable, int] = {}
         for index in indexes:
             for identity, source in self.known[index].items():
                 if source.change.deletes:
@@ -205,9 +211,9 @@ class _Feed:
                 write = self._put_by.get(identity)
                 if write is None or write.outcome is EventType.FAIL:
                     how = "which was never written" if write is None else "whose write certainly failed"
-                    self._add_invented(index, source, how, *([] if write is None else [write]))
-                elif (other := first.setdefault(identity, index)) != index:
-                    self._add(
+                    self._report_invented(index, source, how, *([] if write is None else [write]))
+                elif (other := first_index.setdefault(identity, index)) != index:
+                    self._report(
                         "written-twice",
                         f"{source.change} is at index {other} and again at index {index}, but was written once",
                         self.known[other][identity].operation,
@@ -221,7 +227,7 @@ class _Feed:
         self._index_of[write.invoked] = index
         for change in _requested(write):
             if not change.deletes and change.identity not in self.known[index]:
-                self._add(
+                self._report(
                     "split-transaction",
                     f"index {index} has {source.change} according to {_describe_source(source.operation)}, but not "
                     f"{change}, which process {write.process} wrote in the same transaction",
@@ -238,16 +244,16 @@ class _Feed:
                 if source.change.deletes and index not in placed:
                     spare[source.change.key] -= 1
                     if spare[source.change.key] < 0:
-                        self._add_invented(index, source, "which no write accounts for")
+                        self._report_invented(index, source, "which no write accounts for")
 
     def _unplaced_deletes(self) -> Counter[str | None]:
         """Counts, by key, the deletes that may have taken effect at an unknown index."""
         unplaced = (op for op in self._writes if op.outcome is not EventType.FAIL and op.invoked not in self._index_of)
         return Counter(change.key for op in unplaced for change in _made(op) if change.deletes)
 
-    def _add_invented(self, index: int, source: Source, how: str, *writes: Operation) -> None:
+    def _report_invented(self, index: int, source: Source, how: str, *writes: Operation) -> None:
         text = f"index {index} has {source.change} according to {_describe_source(source.operation)}, {how}"
-        self._add("invented-event", text, source.operation, *writes)
+        self._report("invented-event", text, source.operation, *writes)
 
     def _check_missing(self, op: Operation, indexes: Sequence[int], compacted: Collection[int]) -> None:
         """Checks that a watch response contains every known event in its range, unless it was compacted.
@@ -257,30 +263,33 @@ class _Feed:
         received: dict[int, set[Hashable]] = {}
         for index, change in _events(op):
             received.setdefault(index, set()).add(change.identity)
-        end = max(received, default=_after(op))
+        end = max(received, default=_start_index(op))
         if op.f == "catch-up":
             end = max([end, *(index for index, write in self._acknowledged_at.items() if write.returned < op.invoked)])
         gaps = list(_gaps(op))
-        for index in indexes[bisect_right(indexes, _after(op)) : bisect_right(indexes, end)]:
+        for index in indexes[bisect_right(indexes, _start_index(op)) : bisect_right(indexes, end)]:
             sources, got = self.known[index], received.get(index, set())
             missing = next((source for identity, source in sources.items() if identity not in got), None)
             # Another event in its place has been reported as different-events.
             if missing is None or not got <= sources.keys() or any(low < index < high for low, high in gaps):
                 continue
-            kind = "missed-at-compaction" if index in compacted else "split-transaction" if got else "missed-event"
+            if index in compacted:
+                kind, note = "missed-at-compaction", ". That was the oldest index left by a compaction"
+            else:
+                kind, note = ("split-transaction" if got else "missed-event"), ""
             what = missing.change if missing.change.deletes else f"the write of {missing.change}"
-            self._add(
+            self._report(
                 kind,
                 f"process {op.process}, watching {_start_text(op)} {_where(op)}, received {_up_to(received)} "
                 f"{at(op.done_ns)}, but not {what} at index {index}, as {_describe_source(missing.operation)} "
-                "shows" + (". That was the oldest index left by a compaction" if index in compacted else ""),
+                f"shows{note}",
                 missing.operation,
                 op,
             )
 
     def _check_state(self, op: Operation, index: int, state: Mapping[str, Any], indexes: Sequence[int]) -> None:
         """Checks each key's value at an index: it must be that of the last known change, or of a possible later one."""
-        latest = {
+        latest = {  # a later change of a key replaces an earlier one
             source.change.key: (earlier, source)
             for earlier in indexes[: bisect_right(indexes, index)]
             for source in self.known[earlier].values()
@@ -291,7 +300,7 @@ class _Feed:
             if (source and source.change.identity == found.identity) or self._may_follow(found, since, index):
                 continue
             expected = f"its last change is {source.change} at index {since}" if source else "nothing had written that"
-            self._add(
+            self._report(
                 "wrong-state",
                 f"after a compaction, process {op.process} found key {key} "
                 f"{'absent' if found.deletes else f'with {found}'} at index {index} {_where(op)}, but {expected}",
@@ -308,24 +317,24 @@ class _Feed:
             return False
         return write.invoked not in self._index_of or since < self._index_of[write.invoked] <= until
 
-    def _add(self, kind: str, text: str, *operations: Operation) -> None:
+    def _report(self, kind: str, text: str, *operations: Operation) -> None:
         self._findings.report(kind, text, *operations, key=self._key)
 
 
-def _at(op: Operation) -> int:
+def _index(op: Operation) -> int:
     index = op.log_index
     assert index is not None
     return index
 
 
-def _after(op: Operation) -> float:
+def _start_index(op: Operation) -> float:
     """Returns the index after which a watch starts."""
     start = op.invoke.value
     return start if op.f == "watch" and type(start) is int else BEGINNING
 
 
 def _start_text(op: Operation) -> str:
-    return "from the beginning" if _after(op) == BEGINNING else f"from index {_after(op)}"
+    return "from the beginning" if _start_index(op) == BEGINNING else f"from index {_start_index(op)}"
 
 
 def _changes(written: Any) -> list[Change]:
@@ -355,7 +364,7 @@ def _compactions(op: Operation) -> Iterator[tuple[int, Mapping[str, Any] | None]
 
 def _gaps(op: Operation) -> Iterator[tuple[float, int]]:
     """Yields the open intervals of indexes that a response skipped because they were compacted."""
-    last = _after(op)
+    last = _start_index(op)
     for index, received, *_ in op.value or ():
         if is_compaction(received):
             yield last, index
@@ -369,7 +378,7 @@ def _highest_before(writes: Sequence[Operation]) -> Iterator[tuple[Operation, Op
     position = 0
     for op in sorted(writes, key=lambda op: op.invoked):
         while position < len(ended) and ended[position].returned < op.invoked:
-            if highest is None or _at(ended[position]) > _at(highest):
+            if highest is None or _index(ended[position]) > _index(highest):
                 highest = ended[position]
             position += 1
         if highest is not None:

@@ -37,12 +37,14 @@ from raftstorm.checkers.operations.operation_columns import (
 _PLAIN: Final = frozenset((int, str, type(None)))
 """Types whose values are their own canonical form."""
 INITIAL: Final = 0
-"""The number of the initial value."""
+"""The code of the initial value."""
+_NULL_CODE: Final = 1
+"""The code of null, unless null is the initial value."""
 _IRRELEVANT: Final = -2
 """The kind of an operation that proves nothing."""
 
 _RESERVED: Final = 2
-"""The number of reserved codes: 0 is the initial value, and 1 is null unless null is the initial value."""
+"""The number of reserved codes: INITIAL and _NULL_CODE."""
 _SPARSE: Final = 8
 """If the largest value is more than this many times their count, they are numbered in sorted order instead."""
 
@@ -61,12 +63,13 @@ class IntegerCodes:
         self._length = _RESERVED + (largest + 1 if self._sorted is None else len(self._sorted))
 
     def numbers(self, values: Column) -> Column:
+        """Returns the code of each value."""
         positions = values if self._sorted is None else np.searchsorted(self._sorted, values)
         found: Column = positions + _RESERVED
         found[values == NONE] = NONE
-        found[values == NULL] = 0 if self._initial is None else 1
+        found[values == NULL] = INITIAL if self._initial is None else _NULL_CODE
         if isinstance(self._initial, int):
-            found[values == self._initial] = 0
+            found[values == self._initial] = INITIAL
         return found
 
     def __len__(self) -> int:
@@ -80,7 +83,7 @@ class IntegerCodes:
         if value == self._initial:
             return INITIAL
         if value is None:
-            return 1
+            return _NULL_CODE
         if not isinstance(value, int) or value < 0:
             return None
         if self._sorted is None:
@@ -141,8 +144,7 @@ class ActionColumns:
 
 def action_columns(operations: Operations, initial: Value) -> ActionColumns | None:
     """Converts operations to columns, or returns None if they need the fallback in actions.py."""
-    known = (*READS, *PUTS, "cas")
-    if not (operations.with_f(*known) | (operations.outcome == FAIL)).all():
+    if not (operations.with_f(*READS, *PUTS, "cas") | (operations.outcome == FAIL)).all():
         return None
     for reader in _IntegerReader, _GenericReader:
         with contextlib.suppress(NonIntegerValue):
@@ -216,13 +218,13 @@ class _ColumnBuilder:
     def __init__(self, operations: Operations, reader: _IntegerReader | _GenericReader) -> None:
         self._operations = operations
         self._reader = reader
-        self._happened = operations.outcome != FAIL
+        self._not_failed = operations.outcome != FAIL
         self._ok = operations.outcome == OK
         self._kind = np.full(len(operations), _IRRELEVANT)
         self._value = np.full(len(operations), NONE)
         self._expected = np.full(len(operations), NONE)
         self._scalars(READ, operations.with_f(*READS) & self._ok)
-        self._scalars(WRITE, operations.with_f(*PUTS) & self._happened)
+        self._scalars(WRITE, operations.with_f(*PUTS) & self._not_failed)
         self._compare_and_sets()
 
     def _scalars(self, kind: int, which: Mask) -> None:
@@ -230,7 +232,7 @@ class _ColumnBuilder:
         self._kind[rows], self._value[rows] = kind, self._reader.scalars(rows)
 
     def _compare_and_sets(self) -> None:
-        rows = np.flatnonzero(self._operations.with_f("cas") & self._happened)
+        rows = np.flatnonzero(self._operations.with_f("cas") & self._not_failed)
         expected, new = self._reader.pairs(rows)
         ok = self._ok[rows]
         same = expected == new
@@ -250,7 +252,7 @@ class _ColumnBuilder:
     def columns(self) -> ActionColumns:
         operations, rows = self._operations, np.arange(len(self._operations))
         returned = np.where(self._ok, operations.returned, PENDING)
-        known = operations.outcome != INFO
+        certain = operations.outcome != INFO
         value, expected, values = self._reader.numbered(self._value, self._expected)
-        all_actions = ActionColumns(self._kind, value, expected, known, operations.invoked, returned, rows, values)
+        all_actions = ActionColumns(self._kind, value, expected, certain, operations.invoked, returned, rows, values)
         return all_actions.take(np.flatnonzero(self._kind != _IRRELEVANT))

@@ -1,16 +1,19 @@
 """Decides linearizability of a counter, also when many additions are indeterminate.
 
 Like search.py, it sweeps over the returns of the history and keeps a *frontier*: the configurations that the counter
-can be in at that point. An action is *certain* if it completed, and *open* between its invocation and its return.
-Because additions commute, three rules keep the frontier small:
+can be in at that point. A *configuration* is the counter's value, together with the actions that have been linearized
+to reach it. An action is *certain* if it completed, and *open* between its invocation and its return. A return *blocks*
+the sweep if no configuration can linearize its action. Because additions commute, three rules keep the frontier small:
 
 - An addition waits until it returns or a read needs it. A step is therefore a read together with the additions that
   make up the difference to its value.
 - Indeterminate additions of one amount are interchangeable, so a configuration only counts how many it has used.
-- Given the same value, a configuration dominates if it has done more reads and fewer additions.
+- Given the same value, a configuration that has done more reads and fewer additions *dominates* another, which can be
+  dropped: whatever the other can still do, it can do too.
 
 A sweep uses no indeterminate addition until a read blocks it. It then goes back to that read's invocation, and allows
-more and more of them. The first sweeps keep few configurations and can only find a linearization. The last is exact.
+more and more of them. The first sweeps keep few configurations, so they can find a linearization but usually cannot
+rule one out. The last sweep is exact.
 """
 
 from __future__ import annotations
@@ -30,9 +33,9 @@ from raftstorm.checkers.models import Action
 NAME: Final = "search from read to read"
 NO_LIMIT: Final = 1 << 62
 CHECK_INTERVAL: Final = 2048
-"""The number of steps between checks of the time limit."""
+"""The units of work between checks of the time limit."""
 STEPS_PER_EVENT: Final = 256
-"""A sweep may take this many steps per return, multiplied by its `Effort.width`."""
+"""A sweep may spend this many units of work per return, multiplied by its `Effort.width`."""
 MAX_COMPARED: Final = 64
 """The maximum number of dominance tests per configuration. Skipping the rest is safe."""
 MAX_REWIND: Final = 64
@@ -96,9 +99,10 @@ class _Return(NamedTuple):
     adds: Sequence[tuple[int, Action]]
     """The other open certain additions with their bits, in order of return."""
     reads: Sequence[tuple[int, Action]]
+    """The open certain reads with their bits, including the action itself if it is a read."""
     supply: tuple[int, ...]
     """The number of indeterminate additions invoked so far, for each amount."""
-    first: int
+    first_overlapping: int
     """The position of the first return after the action's invocation."""
 
 
@@ -127,6 +131,7 @@ class _Timeline:
             (a for a in actions if not a.certain and a.call.f == "add" and _amount(a)), key=lambda a: a.invoked
         )
         self.amounts = sorted({_amount(add) for add in self._indeterminate}, key=abs, reverse=True)
+        """The distinct amounts of the indeterminate additions, largest magnitude first."""
         self.position = {amount: at for at, amount in enumerate(self.amounts)}
         self.returns = list(self._returns([action for action in actions if action.certain]))
 
@@ -148,7 +153,7 @@ class _Timeline:
                 first_return[index] = position
             else:
                 reads = [(bit, other) for bit, other in open_actions if other.call.f == "read"]
-                own_bit, _ = open_actions.pop(0)
+                own_bit, _ = open_actions.pop(0)  # the list is in order of return, so this is `action`
                 adds = [(bit, other) for bit, other in open_actions if other.call.f == "add"]
                 yield _Return(action, own_bit, adds, reads, supply, first_return.pop(action.invoked))
                 bits_in_use &= ~own_bit
@@ -183,23 +188,26 @@ class _Sweep:
 
     def __init__(self, timeline: _Timeline, starts: Sequence[int], effort: Effort, budget: Budget) -> None:
         self.truncated = effort != EXACT and bool(timeline.amounts)
-        unused = (0,) * len(timeline.amounts)
-        self.frontiers = [[Configuration(start, 0, unused, 0, None, start) for start in starts]]
+        """True if the sweep may have dropped a configuration that leads to a linearization."""
+        none_used = (0,) * len(timeline.amounts)
+        self.frontiers = [
+            [Configuration(start, done=0, used=none_used, cost=0, path=None, start=start) for start in starts]
+        ]
         """The frontier before each return so far. Those that the sweep cannot go back to are emptied."""
         self._timeline = timeline
         self._effort = effort
         self._budget = budget
-        self._steps = 0
-        self._last_step = 0
-        """The value of `_steps` at which the current return has used up its share."""
+        self._work = 0
+        self._work_limit = 0
+        """The value of `_work` at which the current return has used up its share."""
         self._subsets: dict[int, dict[int, list[int]]] = {}
         """The results of `_subsets_by_sum` for the current return, by the bit set of the additions."""
 
     def run(self) -> Action | None:
         """Returns the action whose return blocks the sweep, if any."""
-        oldest = 0
+        oldest = 0  # the position of the oldest frontier that is still kept
         for at, event in enumerate(self._timeline.returns):
-            cost = self.frontiers[-1][0].cost
+            cost = self.frontiers[-1][0].cost  # a frontier is sorted by cost, so this is the lowest
             if not self._advance(at, cost + self._effort.slack) and not self._go_back(at, cost):
                 return event.action
             while oldest < at - MAX_REWIND:
@@ -210,26 +218,28 @@ class _Sweep:
     def _go_back(self, at: int, cost: int) -> bool:
         """Repeats the returns since the blocked read's invocation with a growing number of indeterminate additions."""
         event = self._timeline.returns[at]
-        first = max(event.first, at - MAX_REWIND)
+        first = max(event.first_overlapping, at - MAX_REWIND)
         limit = cost + self._effort.slack
         while limit < sum(event.supply):
-            limit += 1 + (limit - cost) // 3
+            limit += 1 + (limit - cost) // 3  # grows slowly at first, and then geometrically
             del self.frontiers[first + 1 :]
             if all(self._advance(again, limit) for again in range(first, at + 1)):
                 return True
         return False
 
     def _advance(self, at: int, limit: int) -> bool:
-        """Processes one return, using at most `limit` indeterminate additions in all. Returns False if it blocks."""
+        """Appends the frontier after the return at position `at`, or returns False if that return blocks.
+
+        No configuration may use more than `limit` indeterminate additions in all."""
         event = self._timeline.returns[at]
         self._subsets = {}
-        self._last_step = self._steps + self._effort.width * STEPS_PER_EVENT
+        self._work_limit = self._work + self._effort.width * STEPS_PER_EVENT
         after = []
         todo = [each for each in self.frontiers[-1] if each.cost <= limit]
         seen = {each.state for each in todo}
-        for current in todo:
+        for current in todo:  # the loop appends to the list
             value, done, used, cost, path, start = current
-            if done & event.bit:
+            if done & event.bit:  # the returning action has been linearized, and its bit becomes free
                 after.append(Configuration(value, done ^ event.bit, used, cost, path, start))
                 continue
             if event.action.call.f == "add":
@@ -254,8 +264,9 @@ class _Sweep:
             if target == value:
                 yield Configuration(value, done | bit, used, cost, Step(path, at, read), start)
                 return
-        if not waiting or not self._step():
+        if not waiting or not self._spend_work():
             return
+        # Make up the difference to each read's value: first with open additions alone, then with indeterminate ones.
         subsets = self._subsets_by_sum(event, done)
         for bit, read, target in waiting:
             for adds in subsets.get(target - value, ()):
@@ -267,10 +278,10 @@ class _Sweep:
         for bit, read, target in waiting:
             for total, choices in subsets.items():
                 for amounts in self._sums(target - value - total, available, spare):
-                    more = self._timeline.plus(used, amounts)
+                    now_used = self._timeline.plus(used, amounts)
                     for adds in choices:
                         step = Step(path, at, read, adds, amounts)
-                        yield Configuration(target, done | adds | bit, more, cost + len(amounts), step, start)
+                        yield Configuration(target, done | adds | bit, now_used, cost + len(amounts), step, start)
 
     def _subsets_by_sum(self, event: _Return, done: int) -> dict[int, list[int]]:
         """Returns the subsets of the open additions that are not done, as bit sets by their sum."""
@@ -281,7 +292,7 @@ class _Sweep:
             last_bit_of: dict[int, int] = {}
             for bit, amount in adds:
                 required = last_bit_of.get(amount, 0)  # equal amounts are taken in order of return
-                if self._step(len(subsets) // 4):
+                if self._spend_work(len(subsets) // 4):
                     subsets += [(total + amount, bits | bit) for total, bits in subsets if bits & required == required]
                 last_bit_of[amount] = bit
             by_sum = self._subsets[key] = {}
@@ -297,13 +308,14 @@ class _Sweep:
         # The bounds of what the amounts from each position on can add up to.
         lowest = _suffix_sums([min(0, amount * count) for amount, count in available])
         highest = _suffix_sums([max(0, amount * count) for amount, count in available])
+        # An entry has the sum that is still missing, the first position in `available` to use, and the amounts taken.
         todo: list[tuple[int, int, Amounts]] = [(total, 0, ())] if total else []
-        while todo and self._step():
+        while todo and self._spend_work():
             missing, start, taken = todo.pop()
             room = most - len(taken)
             for at, (amount, count) in enumerate(islice(available, start, None), start):
                 if abs(missing) > room * abs(amount) or not lowest[at] <= missing <= highest[at]:
-                    break
+                    break  # neither this amount nor the smaller ones can make up what is missing
                 if -amount in taken:
                     continue
                 for times in range(1, min(count, room) + 1):
@@ -313,14 +325,14 @@ class _Sweep:
                     if times < room and at + 1 < len(available):
                         todo.append((missing - times * amount, at + 1, taken + (amount,) * times))
 
-    def _step(self, steps: int = 1) -> bool:
-        """Counts work. Returns False if this event has had its share."""
-        if self._steps >= self._last_step:
+    def _spend_work(self, units: int = 1) -> bool:
+        """Counts work. Returns False, and marks the sweep as truncated, if the current return has used up its share."""
+        if self._work >= self._work_limit:
             self.truncated = True
             return False
-        if not self._steps or self._steps % CHECK_INTERVAL + steps >= CHECK_INTERVAL:
+        if not self._work or self._work % CHECK_INTERVAL + units >= CHECK_INTERVAL:
             self._budget.spend()
-        self._steps += steps
+        self._work += units
         return True
 
     def _narrow(self, found: list[Configuration], event: _Return) -> list[Configuration]:
@@ -328,6 +340,7 @@ class _Sweep:
         if len(found) == 1:
             return found
         reads = sum(bit for bit, _ in event.reads)
+        # Put the cheapest and least restricted first, so that a configuration precedes those that it dominates.
         found.sort(key=lambda each: (each.cost, _restrictions(each, reads).bit_count(), _scarcity(each, event)))
         by_value: dict[tuple[int, int], list[Configuration]] = {}
         variants: Counter[tuple[int, int]] = Counter()
@@ -357,7 +370,7 @@ def _restrictions(configuration: Configuration, reads: int) -> int:
 
 
 def _dominates(one: Configuration, other: Configuration, reads: int) -> bool:
-    """Compares two configurations with equal starts and values, so that any extra additions sum to zero."""
+    """Returns True if `one` can do all that `other` can. Both must have the same start and value."""
     if _restrictions(one, reads) & ~_restrictions(other, reads):
         return False
     return one.used == other.used or all(map(int.__le__, one.used, other.used))

@@ -68,9 +68,9 @@ def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> li
     ambiguous.
     """
     completed = [op for op in operations if op.outcome is EventType.OK]
-    known = [op for op in completed if op.log_index is not None]
-    found = [*_shared_indexes(known), *_global_regressions(known), *_real_time_violations(known)]
-    if replay and len(known) == len(completed):
+    indexed = [op for op in completed if op.log_index is not None]
+    found = [*_shared_indexes(indexed), *_global_regressions(indexed), *_real_time_violations(indexed)]
+    if replay and len(indexed) == len(completed):
         all_steps = steps(operations)
         if _repeated_unknown(all_steps) is None:
             found += _replay(operations, all_steps)
@@ -90,9 +90,9 @@ def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
     """Runs the checks common to all read modes, plus the mode-specific check `reads`."""
     operations = recording.history.operations
     completed = [op for op in operations if op.outcome is EventType.OK]
-    refused = list(false_mismatches(operations))
-    unclear = Verdict.INVALID if refused else Verdict.UNKNOWN
-    result = Result(checker=name, verdict=unclear, anomalies=refused, operations=len(completed))
+    mismatches = list(false_mismatches(operations))  # these anomalies need no indexes
+    verdict_without_indexes = Verdict.INVALID if mismatches else Verdict.UNKNOWN
+    result = Result(checker=name, verdict=verdict_without_indexes, anomalies=mismatches, operations=len(completed))
     unindexed = [op for op in completed if op.log_index is None]
     if unindexed:
         result.reason = f"{len(unindexed)} ok operations report no log index, the first at event {unindexed[0].invoked}"
@@ -103,7 +103,7 @@ def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
         result.reason = f"an indeterminate write's value has several possible writers: {with_key(repeated.operation)}"
         return result
     result.anomalies = [
-        *refused,
+        *mismatches,
         *_shared_indexes(completed),
         *reads(completed),
         *_real_time_violations(completed),
@@ -131,6 +131,7 @@ def _required_index(op: Operation) -> int:
 
 
 def _is_entry(op: Operation) -> bool:
+    """Returns True if the operation has a log entry of its own."""
     return op.f not in READS
 
 
@@ -228,23 +229,22 @@ def _replay(operations: Sequence[Operation], all_steps: Sequence[Step]) -> Itera
 def _replay_key(
     key_steps: Sequence[Step], seen_before: dict[int, Operation], windows: list[Window]
 ) -> Iterator[Anomaly]:
-    """Replays one key's observations in log order.
+    """Replays one key's observations in log order. Adds to `windows` for each indeterminate write that was observed.
 
-    `holder` is the current write, and the next write must have an index greater than `above`.
+    `holder` is the write whose value the key currently has, and the next write must have an index greater than `above`.
     """
     certain = [step for step in key_steps if step.operation.outcome is EventType.OK]
     placed = sorted(
         (step for step in certain if step.writes is not None), key=lambda step: _required_index(step.operation)
     )
-    at = [_required_index(step.operation) for step in placed]
+    write_indexes = [_required_index(step.operation) for step in placed]
     unknown = {step.writes: step for step in key_steps if step.operation.outcome is not EventType.OK}
+    observations = [_observation(step) for step in certain if step.reads is not None]
     above, holder = 0, None
-    for observation in sorted(
-        (_observation(step) for step in certain if step.reads is not None), key=lambda observation: observation.index
-    ):
-        position = bisect_right(at, observation.index) - 1
-        if position >= 0 and at[position] > above:
-            above, holder = at[position], placed[position]
+    for observation in sorted(observations, key=lambda observation: observation.index):
+        position = bisect_right(write_indexes, observation.index) - 1
+        if position >= 0 and write_indexes[position] > above:
+            above, holder = write_indexes[position], placed[position]
         if observation.value == (INITIAL if holder is None else holder.writes):
             above = max(above, observation.index)
         elif observation.value in unknown:
@@ -289,7 +289,8 @@ def _windows(
 def _observation(step: Step) -> _Observation:
     """Returns what the step observed. A matching compare-and-set read the state just below its own entry."""
     assert step.reads is not None
-    return _Observation(_required_index(step.operation) - (step.writes is not None), step.reads, step)
+    index = _required_index(step.operation)
+    return _Observation(index if step.writes is None else index - 1, step.reads, step)
 
 
 def _wrong_value(observation: _Observation, holder: Step | None, unknown: Step | None = None) -> Anomaly:
@@ -315,9 +316,6 @@ def _wrong_value(observation: _Observation, holder: Step | None, unknown: Step |
     )
 
 
-# Assigns each indeterminate write a free log index within its window, by earliest deadline first.
-
-
 @dataclass(slots=True)
 class Window:
     """The range (above, latest] of possible log indexes for an observed indeterminate write."""
@@ -329,9 +327,9 @@ class Window:
 
 
 def assign_indexes(windows: list[Window], taken: set[int]) -> Iterator[Anomaly]:
-    """Yields an anomaly for each write that cannot be given a free index."""
+    """Assigns each write a free log index in its window, earliest deadline first. Yields an anomaly if none is free."""
     pending = sorted(windows, key=lambda window: window.above)
-    waiting: list[tuple[int, int, Window]] = []
+    waiting: list[tuple[int, int, Window]] = []  # a heap of the windows that have opened, by their last index
     index, position = 0, 0
     while position < len(pending) or waiting:
         if not waiting:

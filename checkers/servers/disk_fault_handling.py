@@ -57,6 +57,7 @@ def _violations(events: Sequence[Event]) -> Iterator[tuple[Event, str, str]]:
                 if evidence.get("starts") is True:
                     yield event, node, f"{node} started although {_describe_damage(value.get('shape'), evidence)}"
                 continue
+            # At the healing, the same process is still running, or had to be killed.
             pid, failed = pids.get((event.fault, node)), evidence.get("syncs_failed")
             if failed and pid is not None and pid in (evidence.get("pid"), evidence.get("killed")):
                 yield event, node, f"{node} kept running as process {pid} although {failed} of its syncs failed"

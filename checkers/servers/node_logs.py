@@ -56,10 +56,12 @@ KEYWORDS: Final = (
 )  # fmt: skip
 """Every line that matches `PATTERNS` contains one of these. Searching for plain text is far faster than matching."""
 DECLARED: Final = "declared"
+"""The name of every pattern in `NodeLogs.failure_patterns`."""
 MAX_ANOMALIES: Final = 10
 _EXCUSES: Final = MAKES_SERVERS_QUIT | {Effect.LOSES_UNSYNCED_DATA}
+"""These effects give a server a reason to abort."""
 _FAILS_IO: Final = frozenset({Effect.LOSES_UNSYNCED_DATA, Effect.IMPAIRS_DISK})
-"""A disk returns errors under these effects. In a power cut, it does so for the moment until the server is killed."""
+"""A disk returns errors under these effects. In a power failure, it does so briefly, until the server is killed."""
 _IO_ERROR: Final = re.compile(r"input/output error|\bEIO\b", re.IGNORECASE)
 _ABORT_LINES: Final = 10
 """How many lines after an error may still be about the abort that it caused."""
@@ -109,12 +111,14 @@ class NodeLogs:
     def _scan(
         self, node: str, log: str, refusals: Set[str], tolerated: Container[str], io_failed: bool
     ) -> Iterator[tuple[Anomaly, bool]]:
-        """Yields each finding, and whether it is a failure, which it is unless its pattern's name is `tolerated`."""
+        """Yields each finding, and whether it is a failure. It is only a warning if its pattern's name is `tolerated`.
+
+        `refusals` are lines to skip. `io_failed` is true if a fault made this node's disk return errors."""
         named = [*((DECLARED, pattern) for pattern in self.failure_patterns), *self.patterns.items()]
         patterns = [(name, re.compile(pattern)) for name, pattern in named]
         ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
         lines = log.splitlines()
-        reported_through, reported_failure = 0, False
+        reported_through, reported_failure = 0, False  # the last line of the previous finding, and its severity
         for number in _candidates(log, lines, [pattern for _, pattern in patterns]):
             line = lines[number - 1]
             name = next((name for name, pattern in patterns if pattern.search(line)), None)
@@ -126,7 +130,8 @@ class NodeLogs:
                 continue
             crash = parse_crash(lines[number - 1 : number + MAX_LINES])
             quoted = crash.error if crash else line
-            reported_through = max(reported_through, number + (crash.lines - 1 if crash else 0))
+            last_line = number + crash.lines - 1 if crash else number
+            reported_through = max(reported_through, last_line)
             reported_failure = fails
             if any(pattern.search(line) or pattern.search(quoted) for pattern in ignored):
                 continue
@@ -142,7 +147,7 @@ def _finding(node: str, number: int, line: str, pattern: str, crash: Crash | Non
     if not fails:
         text = f"line {number} of {node}'s log, with {bounded(quoted.strip())}"
     elif crash and crash.location:
-        # Patterns of --expected quote this text, which has never named a Go function.
+        # Users' --expected patterns match this text. Earlier releases named no Go function in it, so leave that out.
         location = re.sub(r"(\.go:\d+) in .*", r"\1", crash.location)
         text = f"{node} failed at {location} with {bounded(quoted)} (line {number} of its log)"
     else:
@@ -164,7 +169,7 @@ def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[st
     starts = [0, *accumulate(map(len, log.splitlines(keepends=True)))] if offsets else []
     numbers = {bisect_right(starts, offset) for offset in offsets}
     for pattern in patterns:
-        if pattern.pattern not in PATTERNS.values():
+        if pattern.pattern not in PATTERNS.values():  # a custom pattern has no keyword, so try it on every line
             numbers.update(compress(count(1), map(pattern.search, lines)))
     return sorted(numbers)
 

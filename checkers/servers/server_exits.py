@@ -3,7 +3,7 @@
 `downtimes` turns the faults into the periods in which they may end a server's process. `is_crash` compares one exit
 with those, and `check_exits` reports the crashes of a run, with the reasons that the servers logged.
 
-A fault that only kills does not explain the exit of the process that its healing starts: that server cannot recover.
+Healing a kill starts a new process. The fault does not excuse an exit of that one: the server has failed to recover.
 """
 
 from __future__ import annotations
@@ -150,7 +150,7 @@ class Downtime:
         return self.healing is None or exited.started <= self.healing
 
     def was_repaired_before(self, exited: ServerExit) -> bool:
-        """Returns whether this fault impaired a disk, which worked again when the process started."""
+        """Returns whether this fault only impaired a disk, and was being healed before the process started."""
         only_impairs_disk = (self.effects & MAKES_SERVERS_QUIT) == {Effect.IMPAIRS_DISK}
         return only_impairs_disk and self.healing is not None and exited.started > self.healing
 
@@ -191,7 +191,8 @@ def _downtime(fault: FaultInterval, never_healed: bool) -> Downtime:
         end = heals[-1].time
     elif fault.begun is not None and fault.begun.type is EventType.FAIL:  # a failed injection is undone at once
         if never_healed and not effects & MAKES_SERVERS_QUIT:
-            # It may have found nothing to kill, because the server was already exiting at every start.
+            # The injection may have failed because there was nothing to kill: the server was exiting at every start.
+            # Such exits are crashes, so the period counts as one whose healing failed.
             return Downtime(
                 targets, effects, request.time, healing=request.time, end=fault.begun.time, heal_failed=True
             )
@@ -210,7 +211,7 @@ def _downtime(fault: FaultInterval, never_healed: bool) -> Downtime:
 
 
 def _final_downtime(request: Event, latest: Event) -> Downtime:
-    """The final restart is a single action, so it heals from its beginning."""
+    """Returns the period of the final restart. That kills and starts in one action, so its healing begins at once."""
     return Downtime(
         request.value.get("targets", ()),
         effects_of(request),
@@ -232,11 +233,12 @@ def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
     excuses = [period for period in covering if not (attempts_ran_out and period.was_repaired_before(exited))]
     if exited.expected or any(period.caused(exited) for period in excuses):
         return False
-    return not covering or exited.signalled or attempts_ran_out
+    may_be_failed_start = bool(covering) and not exited.signalled
+    return not may_be_failed_start or attempts_ran_out
 
 
 def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
-    """Returns warnings about servers that had to be killed because they did not exit. It keeps one for each cause."""
+    """Returns warnings about servers that had to be killed because they did not exit: the last one for each cause."""
     warnings = {}
     for event in nemesis:
         for node, evidence in _evidence_with(event, SILENT_FOR).items():
@@ -258,7 +260,7 @@ def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     return f" after its {changes[-1].describe()}" if changes else ""
 
 
-def _circumstance(exited: ServerExit, nemesis: Sequence[Event]) -> str:
+def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     """Names the node's last change of version, or else the last fault that hit it just before the exit."""
     if upgrade := _after_upgrade(exited, nemesis):
         return upgrade
@@ -316,7 +318,7 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
         "version_change": _after_upgrade(exited, nemesis).strip(),
         **(crash.details if crash else {"site": exited.silent_site, "frames": []}),
     }
-    return Anomaly(kind="node-failed", text=exited.describe(_circumstance(exited, nemesis), log), details=details)
+    return Anomaly(kind="node-failed", text=exited.describe(_describe_context(exited, nemesis), log), details=details)
 
 
 def _most_varied(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
@@ -350,12 +352,12 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     events = list(nemesis)
     periods = downtimes(events)
     warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
-    anomalies, reason = [], None
+    anomalies, unknown_reason = [], None
     for exited, log, lines_before in _with_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
         causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
         if is_crash(exited, periods):
             if any(_DISK_FULL in line.lower() for line in exited.log):
-                reason = f"a disk is full, which no fault caused: {exited.describe()}"
+                unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
             else:
                 anomalies.append(_anomaly(exited, events, log, lines_before))
         elif not causes:
@@ -364,12 +366,12 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
             kind = str(causes[0].undeclared_kind)
             text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
             warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")
-    verdict = Verdict.UNKNOWN if reason else Verdict.VALID
+    verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
     return Result(
         checker=NAME,
         verdict=Verdict.INVALID if anomalies else verdict,
         anomalies=_most_varied(anomalies),
-        reason=reason,
+        reason=unknown_reason,
         operations=len(exits),
         details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
     )

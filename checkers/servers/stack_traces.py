@@ -88,11 +88,13 @@ MAX_NATIVE_FRAMES: Final = 10
 """Frames further down are those of the thread's start."""
 MAX_SITE_CHARACTERS: Final = 200
 MAX_REPORT_LINES: Final = 5000
+"""How far from the end of a log a fatal report is looked for."""
 MAX_SHUTDOWN_LINES: Final = 8
+"""How many of a log's last messages may hold the JVM exception that ended the server."""
 MAX_FAREWELL_LINES: Final = 2
 """How many lines such as "shutting down" may follow the error that ended a server."""
 MAX_TRAILING_LINES: Final = 40
-"""An exception that is logged earlier than this before the end of a log was probably handled."""
+"""An exception that is followed by this many lines of log was probably handled."""
 
 
 class Crash(NamedTuple):
@@ -115,7 +117,7 @@ class Crash(NamedTuple):
         error = innermost(self.error.removesuffix(" [recovered]"))  # Go adds this to a panic that was raised again
         error = _VARIABLE.sub("#", error).strip()
         error = re.sub(r'"[^"]*"', _mask_quoted_data, error)
-        while len(error) > MAX_SITE_CHARACTERS:
+        while len(error) > MAX_SITE_CHARACTERS:  # cut it at a word boundary
             error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
         # Line numbers, the versions of Go modules and the numbers of Go closures change between commits.
         location = re.sub(r":\d+|@v[\w.+-]+|\.func[\d.]+", "", self.location)
@@ -157,7 +159,8 @@ def _last_error(lines: Sequence[str]) -> Crash | None:
         return error
     prefix = _LINE_PREFIX.match(lines[-1])
     message = lines[-1][prefix.end() if prefix else 0 :].strip()
-    if not message.startswith("{") and (_COMPLAINT.search(message) or (prefix and prefix["warning"])):
+    sounds_like_error = _COMPLAINT.search(message) or (prefix and prefix["warning"])
+    if sounds_like_error and not message.startswith("{"):  # a JSON record states its severity, and it was not an error
         return Crash(message)
     for line in reversed(lines[-MAX_FAREWELL_LINES - 1 : -1]):
         if error := logged_error(line):

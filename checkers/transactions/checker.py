@@ -4,6 +4,10 @@
 2. Infer the order of each key's versions, and find the anomalies that are not cycles. Build the dependency graph.
 3. Search the graph for cycles, and compare all anomalies with the expected isolation level (`_decide`).
 4. If none violates it, try to prove the level with the algorithms in exact/ (`prove`).
+
+Without a violation, the result can fall short of a proof in two ways. The verdict is *unknown* if a check that normally
+finishes did not, or if reads had to be dropped. It is valid but *unproven* if all of those checks passed, and only the
+exact proof is missing.
 """
 
 from __future__ import annotations
@@ -67,9 +71,9 @@ class ListAppend:
     def check(self, recording: Recording, budget: Budget) -> Result:
         """Checks the history. Raises ModelMismatch for unsupported operations and ValueError for an unknown level."""
         expected = canonical_model(self.expected)
-        lists, ambiguity = Lists(tabulate(recording.history.operations, "append")), None
+        lists, dropped_reads = Lists(tabulate(recording.history.operations, "append")), None
         if lists.writers.repeated:
-            table, ambiguity = reduce_repeats(
+            table, dropped_reads = reduce_repeats(
                 lists.table, lists=True, initial=None, dirty_reads=_allows_dirty_reads(expected)
             )
             lists = Lists(table)
@@ -79,7 +83,7 @@ class ListAppend:
         edges = Edges(lists.table.size)
         list_edges.add_edges(edges, lists)
         orders = ["every read shows the order of the elements before it"]
-        analysis = _Analysis(lists, findings, edges, partial(list_edges.explain_edge, lists), orders, ambiguity)
+        analysis = _Analysis(lists, findings, edges, partial(list_edges.explain_edge, lists), orders, dropped_reads)
         return _result(self, expected, analysis, budget)
 
 
@@ -101,9 +105,9 @@ class RwRegister:
     def check(self, recording: Recording, budget: Budget) -> Result:
         """Checks the history. Raises ModelMismatch for unsupported operations and ValueError for an unknown level."""
         expected, initial = canonical_model(self.expected), self.initial
-        registers, ambiguity = Registers(tabulate(recording.history.operations, "w"), initial), None
+        registers, dropped_reads = Registers(tabulate(recording.history.operations, "w"), initial), None
         if registers.repeated:
-            table, ambiguity = reduce_repeats(
+            table, dropped_reads = reduce_repeats(
                 registers.table, lists=False, initial=initial, dirty_reads=_allows_dirty_reads(expected)
             )
             registers = Registers(table, initial)
@@ -119,16 +123,20 @@ class RwRegister:
         if by_realtime:
             orders.append("real time")
         explain_edge = partial(register_edges.explain_edge, registers)
-        if implies(expected, "strong-snapshot-isolation"):
-            ignores_order = not by_realtime
-        else:
-            ignores_order = not by_process and implies(expected, "strong-session-read-atomic")
-        gap = "sequential_keys or linearizable_keys is off" if ignores_order else None
-        analysis = _Analysis(registers, findings, edges, explain_edge, orders, ambiguity, gap)
+        lacks_order = _lacks_required_order(expected, by_process=by_process, by_realtime=by_realtime)
+        unproven_reason = "sequential_keys or linearizable_keys is off" if lacks_order else None
+        analysis = _Analysis(registers, findings, edges, explain_edge, orders, dropped_reads, unproven_reason)
         result = _result(self, expected, analysis, budget)
         if hint := _initial_value_hint(registers):
             result.details["remark"] = hint
         return result
+
+
+def _lacks_required_order(level: str, *, by_process: bool, by_realtime: bool) -> bool:
+    """Returns True if a level includes real-time or process order, but versions are not ordered by it."""
+    if implies(level, "strong-snapshot-isolation"):
+        return not by_realtime
+    return implies(level, "strong-session-read-atomic") and not by_process
 
 
 def _allows_dirty_reads(level: str) -> bool:
@@ -155,9 +163,9 @@ class _Analysis:
     explain_edge: EdgeExplainer
     orders: Sequence[str]
     """The kinds of evidence from which the order of versions was inferred."""
-    ambiguity: str | None
-    """Describes the reads that were left out because they do not identify their writer."""
-    gap: str | None = None
+    dropped_reads: str | None
+    """Describes the reads that were left out because they do not identify their writer, if any."""
+    unproven_reason: str | None = None
     """A reason not to attempt a proof."""
 
 
@@ -172,46 +180,51 @@ class _Decision:
     """The number of anomalies of each kind."""
     possible: set[str]
     """The kinds of anomaly that were found, or whose search was cut short."""
-    reasons: list[str]
-    """Why the level may remain undecided."""
-    gap: str | None
-    """Why the level was not proven."""
+    unknown_reasons: list[str]
+    """Why the verdict is unknown, unless there are violations."""
+    unproven_reason: str | None
+    """Why a valid verdict is not a proof."""
 
 
 def _decide(expected: str, analysis: _Analysis, budget: Budget) -> _Decision:
     """Searches the graph for cycles and, if it allows the expected level, tries to prove that level."""
-    versions, table, gap = analysis.versions, analysis.versions.table, analysis.gap
+    versions, table = analysis.versions, analysis.versions.table
     cycles = find(analysis.edges, table, versions.happened, budget)
     counts = {found.kind: found.count for found in analysis.findings} | cycles.count
     anomalies = [anomaly for found in analysis.findings for anomaly in found.examples]
     anomalies += [explain(each, table, analysis.explain_edge) for group in cycles.examples.values() for each in group]
     violations = [anomaly for anomaly in anomalies if expected in ruled_out([anomaly.kind])]
     allowed = [anomaly for anomaly in anomalies if expected not in ruled_out([anomaly.kind])]
-    reasons = _undecided_reasons(expected, counts, cycles.incomplete)
-    if not (violations or reasons or gap):
-        counterexample, gap, unfinished = prove(expected, versions, {*counts, *cycles.incomplete}, budget)
-        if unfinished:
-            reasons.append(unfinished)
-        if counterexample is not None:
-            violations.append(counterexample)
-            counts[counterexample.kind] = 1
-    if gap is None and table.conditional:
-        gap = f"the conditions of {table.conditional:,} committed transactions were not evaluated"
-    if gap and not (violations or reasons):
+
+    unknown_reasons = _undecided_reasons(expected, counts, cycles.incomplete)
+    unproven_reason = analysis.unproven_reason
+    if not (violations or unknown_reasons or unproven_reason):
+        proof = prove(expected, versions, {*counts, *cycles.incomplete}, budget)
+        unproven_reason = proof.gap
+        if proof.unfinished:
+            unknown_reasons.append(proof.unfinished)
+        if proof.counterexample is not None:
+            violations.append(proof.counterexample)
+            counts[proof.counterexample.kind] = 1
+
+    if unproven_reason is None and table.conditional:
+        unproven_reason = f"the conditions of {table.conditional:,} committed transactions were not evaluated"
+    if unproven_reason and not (violations or unknown_reasons):
         budget.spend()  # if the time ran out, the verdict is unknown: the proof might have found a violation
-    if analysis.ambiguity:
-        reasons.append(analysis.ambiguity)
-    return _Decision(violations, allowed, counts, {*counts, *cycles.incomplete}, reasons, gap)
+    if analysis.dropped_reads:
+        unknown_reasons.append(analysis.dropped_reads)
+    possible = {*counts, *cycles.incomplete}
+    return _Decision(violations, allowed, counts, possible, unknown_reasons, unproven_reason)
 
 
 def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis, budget: Budget) -> Result:
     decision = _decide(expected, analysis, budget)
     versions, table, counts = analysis.versions, analysis.versions.table, decision.counts
-    verdict = Verdict.UNKNOWN if decision.reasons else Verdict.VALID
+    verdict = Verdict.UNKNOWN if decision.unknown_reasons else Verdict.VALID
     if decision.violations:
         verdict = Verdict.INVALID
-    unproven = verdict is Verdict.VALID and decision.gap is not None
-    method = f"{NOT_PROVEN}: {decision.gap}; checked" if unproven else "dependency graph and version orders, checked"
+    unproven = verdict is Verdict.VALID and decision.unproven_reason is not None
+    method = f"{NOT_PROVEN}: {decision.unproven_reason};" if unproven else "dependency graph and version orders,"
     details = {
         "promised": expected,
         "promise": f"Transactions {'are' if expected.endswith('serializable') else 'satisfy'} {expected}.",
@@ -227,15 +240,15 @@ def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis
     }
     if checker.find_strongest:
         proven = [expected] if verdict is Verdict.VALID and not unproven else []
-        provable = not (analysis.ambiguity or analysis.gap or table.conditional)
+        provable = not (analysis.dropped_reads or analysis.unproven_reason or table.conditional)
         details["held"] = strongest_proven(versions, decision.possible, proven, budget) if provable else []
         details["held_proven"] = True
     return Result(
         checker=checker.name,
         verdict=verdict,
         anomalies=decision.violations,
-        reason="; ".join(decision.reasons) if verdict is Verdict.UNKNOWN else None,
-        algorithm=f"{method} against {expected}{_summarize_anomalies(counts)}",
+        reason="; ".join(decision.unknown_reasons) if verdict is Verdict.UNKNOWN else None,
+        algorithm=f"{method} checked against {expected}{_summarize_anomalies(counts)}",
         operations=table.size,
         details=details,
     )
@@ -266,7 +279,7 @@ class Proof(NamedTuple):
 
     counterexample: Anomaly | None = None
     gap: str | None = None
-    """Why the level was neither proven nor refuted, although every polynomial check passed."""
+    """Why the level is unproven, although every polynomial check passed. The verdict stays valid."""
     unfinished: str | None = None
     """Why a polynomial check did not finish, which makes the verdict unknown."""
 
@@ -280,7 +293,7 @@ def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], b
     if any(implies(name, model) and name not in excluded for name in _decided_by_graph(versions)):
         return Proof()
     no_algorithm = Proof(gap=f"there is no exact algorithm for {model}, and no stronger level was proven")
-    target = next(name for name in LEVELS if implies(name, model))
+    target = next(name for name in LEVELS if implies(name, model))  # the weakest sufficient level with an algorithm
     if target in excluded:
         return no_algorithm
     problem = build_problem(versions)
@@ -293,6 +306,7 @@ def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], b
     if txns is None:
         return Proof()
     anomaly = Counterexample(minimize(problem, target, txns, budget), versions.table).to_anomaly()
+    # A counterexample to the stronger target level need not refute the level that was asked for.
     return Proof(anomaly) if model in ruled_out([anomaly.kind]) else no_algorithm
 
 
@@ -344,7 +358,8 @@ def reduce_repeats(table: Table, *, lists: bool, initial: Any, dirty_reads: bool
     for version, steps in sources.items():
         if len(steps) > 1:
             possible = [step for step in steps if dirty_reads or step == NOWHERE or not aborted[step]]
-            keep[list(set(steps) - set(possible or steps[:1]))] = False
+            kept = possible or steps[:1]  # if all were aborted, keep one, so that a read of it shows as an aborted read
+            keep[list(set(steps) - set(kept))] = False
             if len(possible) > 1:
                 ambiguous[version] = possible
     if not ambiguous:
@@ -353,16 +368,18 @@ def reduce_repeats(table: Table, *, lists: bool, initial: Any, dirty_reads: bool
     dropped: list[list[int]] = []  # the possible sources of each dropped read
     for step in table.ok_reads.tolist():
         result = table.steps[step][2]
-        for value in (result or ()) if lists else [result]:
+        values_read = (result or ()) if lists else [result]
+        for value in values_read:
             if writers := ambiguous.get((keys[step], canonical(value))):
                 keep[step] = False
                 dropped.append(writers)
                 break
-    return table.select(keep), _describe_ambiguity(table, dropped[0], len(dropped)) if dropped else None
+    description = _describe_ambiguity(table, dropped[0], len(dropped)) if dropped else None
+    return table.select(keep), description
 
 
 def _describe_ambiguity(table: Table, writers: list[int], reads: int) -> str:
-    _, key, value = table.steps[writers[1]]
+    _, key, value = table.steps[writers[1]]  # the first may be NOWHERE, which has no step
     first, second = (table.invoked[table.txn[step]] for step in writers[:2])
     how = f"is written twice (events {first} and {second})"
     if writers[0] == NOWHERE:

@@ -35,13 +35,13 @@ def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
     """Describes a cycle. Its transactions are named T1, T2, ... from the earliest, followed by supporting ones."""
     cycle = _rotate(cycle)
     successors = [*cycle.txns[1:], cycle.txns[0]]
-    ends = list(zip(cycle.txns, successors, cycle.relations, strict=True))
-    reasons = [_reason(table, explain_edge, before, after, relation) for before, after, relation in ends]
+    links = list(zip(cycle.txns, successors, cycle.relations, strict=True))
+    reasons = [_reason(table, explain_edge, before, after, relation) for before, after, relation in links]
     shown_by = [txn for reason in reasons for txn in reason.shown_by]
     names = {txn: f"T{number}" for number, txn in enumerate(dict.fromkeys([*cycle.txns, *shown_by]), 1)}
     operations = [table.operations[txn] for txn in names]
-    edges = [_edge(names, *edge, reason) for edge, reason in zip(ends, reasons, strict=True)]
-    keys = {reason.key for reason in reasons} - {None}
+    edges = [_edge(names, *link, reason) for link, reason in zip(links, reasons, strict=True)]
+    keys = {reason.key for reason in reasons if reason.key is not None}
     cycle_length = len(set(cycle.txns))
     brief = "; ".join(edge["text"] for edge in edges) + ": T1 would come before itself"
     return Anomaly(

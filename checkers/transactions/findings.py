@@ -79,7 +79,8 @@ def internal_of_lists(steps: Steps) -> tuple[int, str] | None:
             known[name] = [*expected, value]
             continue
         read = list(value or [])
-        compared = read if name in was_read else read[max(0, len(read) - len(expected)) :]
+        suffix = read[max(0, len(read) - len(expected)) :]
+        compared = read if name in was_read else suffix
         if canonical(compared) != canonical(expected):
             shown = expected if name in was_read else ["...", *expected]
             return index, f"[{' '.join(map(str, shown))}]"
@@ -90,7 +91,7 @@ def internal_of_lists(steps: Steps) -> tuple[int, str] | None:
 
 def internal_of_registers(steps: Steps) -> tuple[int, Any] | None:
     """Returns the index of the first read that contradicts an earlier step, and the value that it should have seen."""
-    known: dict[Hashable, Any] = {}
+    known: dict[Hashable, Any] = {}  # the value that the transaction last read from or wrote to each key
     for index, (f, key, value) in enumerate(steps):
         name = canonical(key)
         if f == "r" and name in known and canonical(known[name]) != canonical(value):

@@ -81,7 +81,8 @@ def _describe_divergence(lists: Lists, read: int) -> Example:
 
 
 def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
-    """Returns a transaction's consecutive appends to a key, if a read shows the second without the first before it."""
+    """Returns the pairs of a transaction's consecutive appends to a key of which a read shows the second, but not the
+    first before it."""
     table = lists.table
     appends = table.by_key[table.writes[table.by_key] & lists.happened[table.txn[table.by_key]]]
     first, second = appends[:-1], appends[1:]
@@ -135,10 +136,10 @@ def _describe_aborted(lists: Lists, read: int) -> Example:
 def _intermediate(lists: Lists) -> list[AnomalyCount]:
     """Reports every read whose last element is not the last that another transaction appended to the key."""
     table = lists.table
-    known = np.flatnonzero(lists.last_writer >= 0)
-    writer = lists.last_writer[known]
-    foreign = (table.txn[writer] != lists.txn[known]) & (table.outcome[table.txn[writer]] != FAIL)
-    reads = known[foreign & ~table.final[writer]]
+    with_writer = np.flatnonzero(lists.last_writer >= 0)
+    writer = lists.last_writer[with_writer]
+    foreign = (table.txn[writer] != lists.txn[with_writer]) & (table.outcome[table.txn[writer]] != FAIL)
+    reads = with_writer[foreign & ~table.final[writer]]
 
     def describe(read: int) -> Example:
         step = lists.last_writer[read]
@@ -203,7 +204,7 @@ def suspects(lists: Lists) -> Integers:
     steps = table.by_key[table.outcome[table.txn[table.by_key]] == OK]
     if len(steps) < 2:
         return np.zeros(0, np.int64)
-    place = lists.position.copy()
+    place = lists.position.copy()  # by step; `_out_of_place` defines it
     place[lists.reads] = lists.length
     diverges = np.zeros(len(table.txn), bool)
     diverges[lists.reads] = ~lists.agrees

@@ -34,6 +34,8 @@ from raftstorm.checkers.transactions.transaction_table import FAIL, OK, Bools, I
 _INITIAL: Final = -1
 _NEVER_WRITTEN: Final = -2
 """These stand for the source of a read that returned no step's value."""
+_MAX_LISTED: Final = 8
+"""The maximum number of values and transactions listed for a cycle of versions."""
 
 
 def find(registers: Registers) -> list[AnomalyCount]:
@@ -105,6 +107,7 @@ def suspects(registers: Registers) -> Integers:
 
 def _lost_updates(registers: Registers) -> list[AnomalyCount]:
     """Reports pairs of transactions that first read the same version of a key and then wrote it."""
+    # `seen` has the version that each read returned, and is negative if that is unknown.
     reads = np.flatnonzero((registers.seen >= 0) & registers.is_first_access & registers.is_followed_by_write)
     by_version = reads[np.argsort(registers.seen[reads], kind="stable")]
     first, second = by_version[:-1], by_version[1:]
@@ -124,15 +127,15 @@ def _cyclic_versions(registers: Registers) -> list[AnomalyCount]:
     def describe(label: int) -> Example:
         versions = registers.cyclic[registers.cyclic_labels == label]
         writes = registers.versions[versions - len(table.keys)]  # the initial versions have the first numbers
-        values = [fmt.value(table.steps[step][2]) for step in writes[:8]]
-        if len(writes) > 8:
+        values = [fmt.value(table.steps[step][2]) for step in writes[:_MAX_LISTED]]
+        if len(writes) > _MAX_LISTED:
             values.append("...")
         key = table.keys[registers.version_key[versions[0]]]
         text = (
             f"{', '.join(values)} of {fmt.name(key)} were each written by a transaction that had read another of them"
         )
         txns = list(dict.fromkeys(registers.version_txn[versions].tolist()))
-        return Example(text, txns[:8], key)
+        return Example(text, txns[:_MAX_LISTED], key)
 
     return finding(table, "cyclic-versions", len(cycles), map(describe, cycles))
 

@@ -116,8 +116,9 @@ def tabulate(operations: Sequence[Operation], write: str) -> Table:
     values = columns.values(rows)
     steps = _steps(values, write)
     conditional = 0
-    if steps is None:
-        original, values = values, [_strip_conditions(value) for value in values]
+    if steps is None:  # conditions are rare, so they are looked for only if some step has another form
+        original = values
+        values = [_strip_conditions(value) for value in original]
         conditional = sum(values[row] is not original[row] for row in np.flatnonzero(columns.outcome == OK).tolist())
         steps = _steps(values, write)
     if steps is None:
@@ -171,9 +172,11 @@ def _numbered(values: Sequence[Any]) -> tuple[list[Any], Integers]:
     """Returns the distinct values in order of appearance, and each input value's index among them."""
     kinds = set(map(type, values))
     names: Sequence[Hashable] = values if kinds <= {int} or kinds <= {str} else [*map(canonical, values)]
-    first = dict(zip(reversed(names), reversed(values), strict=True))
+    # Going backwards, each name's first value is stored last and so is kept. That is much faster than a loop.
+    first_values = dict(zip(reversed(names), reversed(values), strict=True))
     numbers = {name: number for number, name in enumerate(dict.fromkeys(names))}
-    return [first[name] for name in numbers], np.fromiter(map(numbers.__getitem__, names), np.int64, len(names))
+    distinct = [first_values[name] for name in numbers]
+    return distinct, np.fromiter(map(numbers.__getitem__, names), np.int64, len(names))
 
 
 def number_values(*batches: Sequence[Any]) -> list[Integers]:
@@ -222,6 +225,7 @@ class Reads:
         if not len(last_writes):
             return np.zeros(len(self.reads), bool)
         txn_keys = table.txn_key[self.reads]
+        # For each read, the last write with the same transaction and key, or some other write if there is none.
         nearest = last_writes.take(np.searchsorted(table.txn_key[last_writes], txn_keys), mode="clip")
         is_followed: Bools = (table.txn_key[nearest] == txn_keys) & (nearest > self.reads)
         return is_followed
@@ -240,6 +244,7 @@ class Writers:
         self.repeated = bool((self._codes[1:] == self._codes[:-1]).any())
 
     def _code(self, key: Integers, dense: Integers) -> Integers:
+        """Combines a key and a value into one sortable number. `dense` is the value's position in `_values`."""
         return key * max(len(self._values), 1) + dense
 
     def find(self, key: Integers, named: Integers) -> Integers:

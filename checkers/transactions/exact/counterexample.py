@@ -31,8 +31,9 @@ class Counterexample:
         cycle = [edge for edge in violation.cycle or () if edge.type != INTERNAL]
         first = min(range(len(cycle)), key=lambda index: cycle[index].source, default=0)
         self._cycle = cycle[first:] + cycle[:first]
+        """The edges between transactions, rotated to start at the earliest. It is empty if there is no cycle."""
         self._members = dict.fromkeys(self._ends(edge)[0] for edge in self._cycle)
-        txns = self._members | dict.fromkeys(range(self._problem.size))
+        txns = self._members | dict.fromkeys(range(self._problem.size))  # the cycle's members first, then the others
         self._names = {txn: f"T{number}" for number, txn in enumerate(txns, 1)}
 
     def to_anomaly(self) -> Anomaly:
@@ -43,6 +44,7 @@ class Counterexample:
             edges, size = [self._edge_details(edge) for edge in self._cycle], len(self._members)
             details |= {"nodes": boxes[:size], "edges": edges, "shown_by": boxes[size:]}
             text = f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself"
+            # The proof starts with the cycle's own edges. The rest are those from which they were inferred.
             if lemmas := [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]:
                 text += f". This uses: {join_limited(lemmas, MAX_LISTED)}"
         else:
