@@ -18,6 +18,7 @@ from raftstorm.harness.cli.options import debug_option, json_option
 from raftstorm.harness.plugins.system import Bug, System
 
 WIDTHS: Final = [None, 50, 56]
+"""The maximum widths of the columns in the list of bugs."""
 SHOW: Final = "show"
 LABEL_WIDTH: Final = 14
 """The width of the first column when one bug is shown."""

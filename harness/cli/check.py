@@ -171,7 +171,7 @@ def check(
             report_path = render_history(out, verdict, history)
         except StoreError as error:
             write_error = error
-    # A history file has few checkers, and their table names the algorithm that decided.
+    # A history file always gets the verbose summary: it has few checkers, and their table names the algorithm used.
     echo(summary(verdict, report_path, verbose=verbose or not verdict.get("run")), err=as_json)
     if draft := verdict.get("format_file"):
         echo(f"\nInstead of --map, you can complete this file and pass it as --format FILE.py:\n\n{draft}", err=as_json)
@@ -204,7 +204,8 @@ def _check(
         raise BadInput(f"There is no file {path}, and no run of that name in {results}.")
     if is_file or options.model is not None:
         source = _read(path, results, more)
-        return *check_file(source.name, source.data, options, source.workload), None
+        verdict, history = check_file(source.name, source.data, options, source.workload)
+        return verdict, history, None
     folder = find(results, path)
     options.reject_model_options(stored_run=True)
     if folder.is_unfinished_simulation():
@@ -280,7 +281,7 @@ def export(
     source = _read(path, results)
     try:
         history, _ = read(source.data, keyed=keyed, map=",".join(map_))
-        if doubt := open_question(history):  # an export would make a guess a fact
+        if doubt := open_question(history):  # the exported file would hide that its meaning was guessed
             raise BadOption(doubt)
         from raftstorm.checkers.formats.export import jepsen_edn
 

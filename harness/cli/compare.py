@@ -42,24 +42,25 @@ def compare(one: str, other: str, results: Path, as_json: bool) -> None:
     echo("\n\n".join(_table(section, names, shutil.get_terminal_size().columns) for section in sections))
 
 
-def _table(section: Section, names: Sequence[str], columns: int) -> str:
+def _table(section: Section, names: Sequence[str], terminal_width: int) -> str:
     shown = section.rows[:MAX_ROWS]
     cells = [[row.what, row.one, row.other, row.change_text] for row in shown]
     head = [section.heading, *names, "change"]
     if not any(change for *_, change in cells):
         head, cells = head[:-1], [others for *others, _ in cells]
-    widths = _widths([head, *cells], columns)
+    widths = _widths([head, *cells], terminal_width)
     headers, *rows = (_wrap(row, widths) for row in (head, *cells))
     table = tabulate(rows, headers=headers, disable_numparse=True)
     more = len(section.rows) - len(shown)
     return f"{table}\n... and {more} more (--json lists all)" if more else table
 
 
-def _widths(rows: Sequence[Sequence[str]], columns: int) -> list[int]:
-    """Returns the column widths of the two runs: equal halves, unless one run needs less space."""
+def _widths(rows: Sequence[Sequence[str]], terminal_width: int) -> list[int]:
+    """Returns the width of each column. The two runs share the space equally, unless one of them needs less."""
     what, one, other, *change = (max(map(len, column)) for column in zip(*rows, strict=True))
-    what = min(what, max(columns // 3, MIN_WIDTH))
-    available = max(columns - what - sum(change) - GAP * (len(rows[0]) - 1) - GAP * len(rows[0]), 2 * MIN_WIDTH)
+    what = min(what, max(terminal_width // 3, MIN_WIDTH))
+    spacing = GAP * (len(rows[0]) - 1) + GAP * len(rows[0])  # tabulate separates the columns, and also pads each
+    available = max(terminal_width - what - sum(change) - spacing, 2 * MIN_WIDTH)
     half = available // 2
     return [what, min(one, max(half, available - other)), min(other, max(half, available - one)), *change]
 

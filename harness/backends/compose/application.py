@@ -9,7 +9,8 @@ services have arbitrary names, so what counts here is who needs whom, and who pu
     tool     a well-known dashboard or monitor
     program  anything else: the application's own services, and its web servers
 
-Jobs, tools and unrelated programs are *outsiders*, which get no faults.
+Jobs, tools and unrelated programs are *outsiders*, which get no faults. A service *needs* another if it depends on it
+or names it in its settings (roles.py). The programs that need a service are its *callers*.
 """
 
 from __future__ import annotations
@@ -51,13 +52,14 @@ class Rank(NamedTuple):
     """A sort key for how likely it is that clients call a service. The greatest is the likeliest."""
 
     is_not_only_called: bool
-    """False for a stub or mail server, which others call, and which calls nothing."""
+    """False for a service that others call but that calls nothing itself, such as a stub or a mail server."""
     publishes_api: bool
+    """True if it publishes a port, and does more than serve web pages."""
     has_port: bool
     may_listen: bool
-    """Without a port in the file, an image's default command is more likely to serve than another one."""
+    """True if it has a port or runs its image's default command, which is more likely to serve than another."""
     is_gateway: bool
-    """A gateway often finds the services behind it through a registry, and not through the file."""
+    """True if it is named a gateway. One often finds its services in a registry, so `services_behind` is too low."""
     is_outermost: bool
     """True if no other program with a port calls it."""
     services_behind: int
@@ -81,7 +83,8 @@ class Stack:
             return False
         if software.tier == Tier.PROXY:
             return bool(software.port) and any(recognise(other).tier == Tier.STORE for other in needed)
-        # A "kafka-consumer" is only named after the server that it needs: it has neither its port nor its image.
+        # A service such as "kafka-consumer" is only named after a server that it needs. It is no store, because it has
+        # neither that server's port nor that server's image.
         server_images = [repository(other) for other in needed if recognise(other) == software]
         return not server_images or software.port in service.ports or repository(service) in server_images
 
@@ -106,11 +109,12 @@ class Stack:
 
         One from the application's own vendor, such as an "admin-ui", belongs to the application if it uses a store."""
         tools = {name for name, service in self._services.items() if is_tool_image(service)}
-        own_vendors = {vendor(each) for name, each in self._services.items() if name not in tools | self.stores} - {""}
+        own_vendors = {vendor(each) for name, each in self._services.items() if name not in tools | self.stores}
+        own_vendors.discard("")  # official images have no vendor
         descriptions = {}
         for name in tools:
             service = self._services[name]
-            if vendor(service) not in own_vendors or "flower" in arguments(service):
+            if vendor(service) not in own_vendors or "flower" in arguments(service):  # Celery's dashboard, in any image
                 descriptions[name] = "a tool"
             elif not self._needs[name] & self.stores:
                 descriptions[name] = "a tool (guess)"
@@ -136,17 +140,19 @@ class Stack:
         return self._has_port(name) or self._services[name].restart_policy.on_success
 
     def is_application(self) -> bool:
-        """Returns False for a cluster, even if it has a viewer or a sample client."""
+        """Returns True for an application's file, and False for a cluster's, even one with a viewer or a client."""
         programs = [name for name in self._programs if not self._is_proxy(name) and not self._services[name].network_of]
-        if not self._are_connected(programs):
+        if not self._are_central(programs):
             return False
         stores = {recognise(self._services[name]) for name in self.stores - self._jobs.keys()}
         databases = {store.name for store in stores if store.tier == Tier.STORE}
         roles = self.roles().values()
+        # Such tiers, like TiKV or mongos, exist only in a cluster.
         has_cluster_tiers = any(store.tier in (Tier.INTERNAL, Tier.FRONT) for store in stores)
         if has_cluster_tiers or any(map(self._is_replicated_store, roles)):
             # The file has a cluster of stores. It takes several programs and databases to outweigh that.
-            store_users = [first for first, *_ in roles if first in programs and self._needs[first] & self.stores]
+            one_per_role = [names[0] for names in roles]
+            store_users = [name for name in one_per_role if name in programs and self._needs[name] & self.stores]
             return len(store_users) > 1 and len(databases) > 1
         # Replicated programs are a cluster of unknown software, unless they use a database and ignore each other.
         groups = group_services(self._services).values()
@@ -159,8 +165,10 @@ class Stack:
         is_built = any(self._services[name].build for name in programs)
         return is_built and not any(self._shares_image(name, programs) for name in programs)
 
-    def _are_connected(self, programs: Sequence[str]) -> bool:
-        """Returns False if the programs only stand beside stores that are published for use from outside."""
+    def _are_central(self, programs: Sequence[str]) -> bool:
+        """Returns True if the programs seem to be the point of the file, and not an extra beside its stores.
+
+        They are if one needs a service, is needed or is built, or else if programs publish ports and stores do not."""
         if any(self._needs[name] or self._callers(name) or self._services[name].build for name in programs):
             return True
         published = {name for name, service in self._services.items() if service.published}
@@ -178,15 +186,15 @@ class Stack:
         return group_services(self._services, self._are_alike)
 
     def _are_alike(self, one: Service, other: Service) -> bool:
-        """Returns True for replicas of one role. An equal image is not enough: one often runs several services."""
+        """Returns True for replicas of one role. The same image is not enough, since it may run several services."""
         if one.name not in self.stores or other.name not in self.stores:
             is_same_program = repository(one) == repository(other) and program(one) == program(other)
             return is_same_program and has_same_name(one.name, other.name)
         are_linked = one.name in self._needs[other.name] or other.name in self._needs[one.name]
         is_related = has_same_name(one.name, other.name) or are_linked
-        return are_alike(one, other) and (is_related or self._are_listed(one, other))
+        return are_alike(one, other) and (is_related or self._are_listed_together(one, other))
 
-    def _are_listed(self, one: Service, other: Service) -> bool:
+    def _are_listed_together(self, one: Service, other: Service) -> bool:
         """Returns True if one setting, such as a connection string, names both."""
         lists = [set(re.findall(r"[\w.-]+", value)) for each in self._services.values() for _, value in settings(each)]
         return any(hosts & one.host_names and hosts & other.host_names for hosts in lists)
@@ -197,7 +205,9 @@ class Stack:
         return self._jobs | self._tools | dict.fromkeys(unneeded, UNREFERENCED)
 
     def _is_unneeded(self, name: str, *, can_run: bool) -> bool:
-        """Returns True for a program to leave alone. If it cannot run, the alternative is to refuse the whole file."""
+        """Returns True if a program is an outsider.
+
+        That is assumed more readily of one that cannot run, because otherwise the whole file would be refused."""
         is_unrelated = not (self._needs[name] or self._callers(name) or self._is_own_code(name))
         if can_run:
             return is_unrelated and not self._keeps_running(name)
@@ -210,7 +220,8 @@ class Stack:
         """Returns True if a service could as well be a job or an unknown tool."""
         if name in self.stores:  # a store's image may also run a command, or only hold a volume
             return bool(program(self._services[name])) and not (self._has_port(name) or self._callers(name))
-        if any(map(self._is_own_code, self._callers(name))):  # then only a stand-alone foreign image is in doubt
+        if any(map(self._is_own_code, self._callers(name))):
+            # The application calls it, so it is in doubt only if it is a third party's image that needs nothing.
             return not (self._is_own_code(name) or self._needs[name])
         is_surely_a_part = self._keeps_running(name) and self._is_own_code(name) and self._needs[name] & self.stores
         return not is_surely_a_part

@@ -1,4 +1,7 @@
-"""The compose backend's plug-in, which `--compose FILE` selects."""
+"""The compose backend's plug-in, which `--compose FILE` selects.
+
+Each node has a *holder*: a container of the node image that owns the node's namespaces and injects its faults.
+"""
 
 from __future__ import annotations
 
@@ -62,6 +65,7 @@ class ComposeBackend(DockerBackend):
         self.has_fixed_addresses = project.subnet is not None
         self._declared = DeclaredPorts(traits(system).client_ports, traits(system).peer_ports)
         self._topology = infer_topology(project, self._declared)
+        # What was guessed from the file is checked while the cluster starts (observation.py), and may be corrected.
         guessed = any(node.guessed for node in self._topology)
         self.has_guesses = bool(guessed or project.guessed or doubtful_nodes(project, self._topology))
         self._new_image: str | None = options["upgrade-to"]
@@ -82,7 +86,7 @@ class ComposeBackend(DockerBackend):
 
     @cached_property
     def _diskless(self) -> list[str]:
-        """A store whose image has not been pulled yet probably has a VOLUME."""
+        """The nodes without a data directory. A store whose image is not here yet is assumed to have a VOLUME."""
         nodes = self.project.diskless_nodes(traits(self.system).data_directory, self._image_volumes)
         return [name for name in nodes if self.project.is_stateless(name) or self._image_volumes(name) is not None]
 
@@ -108,10 +112,11 @@ class ComposeBackend(DockerBackend):
         if not traits(self.system).client_only:  # other systems reconfigure and start a joining server themselves
             reasons["membership"] = "it needs a client with members(), remove_member() and add_member()"
         limitations = {name: Limitation(_SUBJECT, reason) for name, reason in reasons.items()}
-        # The probe starts a container, so it runs now only if its result decides which faults the run has.
-        open_choice = self.options["steered"] or "all" in self.options["nemesis"]
+        # Testing for `_propagation_problem` starts a container. So do it now only if the run may use any fault that is
+        # available: with --interactive (the option "steered"), or with --nemesis all.
+        may_use_any_fault = self.options["steered"] or "all" in self.options["nemesis"]
         disks = DISK_CAPABILITIES.difference(limitations, self.unavailable())
-        if open_choice and disks:
+        if may_use_any_fault and disks:
             with suppress(CannotRun):  # creating the cluster reports it
                 if problem := self._propagation_problem:
                     limitations |= dict.fromkeys(disks, Limitation(_SUBJECT, problem, here=True))
@@ -169,7 +174,7 @@ class ComposeBackend(DockerBackend):
             block_outbound=self.options["block-outbound"],
         )
 
-    # The Docker backend checks the same engine, and removes resources with the same labels.
+    # These two do nothing, because the Docker backend checks the same engine and removes the same resources.
 
     @classmethod
     def diagnose(cls) -> Iterable[Row]:

@@ -26,7 +26,9 @@ _UNSET_VARIABLE: Final = re.compile(r'The [\\"]*(\w+)[\\"]* variable is not set'
 ALL_PROFILES: Final = {"COMPOSE_PROFILES": "*"}
 _DOTENV_NAME: Final = re.compile(r"^\s*(?:export\s+)?([A-Za-z_][A-Za-z0-9_]*)\s*[=:]", re.MULTILINE)
 _VARIABLE_KEY: Final = "x-environment"
+"""Stands in for the key `environment` of a secret, which Compose 1 rejects."""
 _BASES_KEY: Final = "x-base-builds"
+"""Our own key in a `build` section. It holds the builds of other services whose images this build needs."""
 _COMPOSE_1_ERRORS: Final = ("Unsupported config option", "any of the regexes", "contains unsupported option")
 """How Compose 1 rejects a key that it does not know."""
 _WARNING: Final = re.compile(r"^(WARN|time=.* level=warn)")
@@ -56,26 +58,27 @@ def resolve(
 
     A secret or config that comes from a variable gets its value as `content`. Secrets are masked from here on."""
     file = Path(path).absolute()
-    further = [file.parent / name for name in overrides]
+    override_files = [file.parent / name for name in overrides]
     for each in (path, *(str(Path(path).parent / name) for name in overrides)):
         _check_file(each)
     command = compose_command()
     try:
-        config, stderr = _config(command, path, variables, overrides=further)
+        config, stderr = _config(command, path, variables, overrides=override_files)
     except BadInput as error:
-        if "'environment' does not match" not in str(error):
+        if "'environment' does not match" not in str(error):  # how Compose 1 rejects a secret from a variable
             raise
-        config, stderr = _config(command, path, variables, _for_compose_1(file), further)
-    dotenv = _DOTENV_NAME.findall(_read_text(file.with_name(".env")))
-    variables = {**os.environ, **_read_variables(command, path, dotenv), **variables}
-    _fill_in_content(config, variables)
-    _register_secrets(config, variables, " ".join(f"{each} {_read_text(each)}" for each in (file, *further)))
+        config, stderr = _config(command, path, variables, _for_compose_1(file), override_files)
+    dotenv_names = _DOTENV_NAME.findall(_read_text(file.with_name(".env")))
+    all_variables = {**os.environ, **_read_variables(command, path, dotenv_names), **variables}
+    _fill_in_content(config, all_variables)
+    public_text = " ".join(f"{each} {_read_text(each)}" for each in (file, *override_files))
+    _register_secrets(config, all_variables, public_text)
     _attach_base_builds(config.get("services") or {})
-    active = set(variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
+    active_profiles = set(all_variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
     config["services"] = {  # Compose 1 prints the services of all profiles
         name: service
         for name, service in (config.get("services") or {}).items()
-        if not service.get("profiles") or active & {"*", *service["profiles"]}
+        if not service.get("profiles") or active_profiles & {"*", *service["profiles"]}
     }
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
 
@@ -99,7 +102,9 @@ def _check_file(path: str) -> None:
 
 
 def _attach_base_builds(services: Mapping[str, Any]) -> None:
-    """Gives each build those that it names as `service:NAME`, since such a service is often never started."""
+    """Copies into each `build` section the builds that it names as `service:NAME`.
+
+    The services that they belong to are often never started, and so are not among those that `build` gets."""
     builds = {name: each["build"] for name, each in services.items() if isinstance(each.get("build"), dict)}
     originals = {name: dict(section) for name, section in builds.items()}
     for name, section in builds.items():
@@ -110,7 +115,7 @@ def _attach_base_builds(services: Mapping[str, Any]) -> None:
 def _bases(name: str, builds: Mapping[str, Any]) -> list[str]:
     """Lists the services whose images a build needs, directly or through another."""
     found = [name]
-    for service in found:
+    for service in found:  # the list grows during the loop
         contexts = builds[service].get("additional_contexts") or {}
         named = [str(each).removeprefix("service:") for each in contexts.values() if str(each).startswith("service:")]
         found += [base for base in named if base in builds and base not in found]
@@ -181,6 +186,7 @@ def _read_variables(command: list[str], path: str, names: Sequence[str]) -> dict
 
 
 def _register_secrets(config: Mapping[str, Any], variables: Mapping[str, str], public_text: str) -> None:
+    """Registers the values that output must mask. `public_text` is that of the compose files, which is no secret."""
     secrets = known_secrets()
     secrets.add_variables(variables)
     for service in (config.get("services") or {}).values():  # values that the file lacks come from an `env_file`
@@ -201,7 +207,7 @@ def _read_text(file: Path) -> str:
 
 
 def _describe_error(stderr: str) -> str:
-    """Returns Compose's error without its warnings, of which only the names of unset variables can explain it."""
+    """Returns Compose's error. Its warnings are dropped, except for the names of unset variables, a likely cause."""
     lines = [line for line in stderr.splitlines() if not _WARNING.search(line) and not _UNSET_VARIABLE.search(line)]
     reason = lines[-1] if "Traceback" in stderr else " ".join(" ".join(lines).split())
     reason = "".join(filter(str.isprintable, mask(reason)))[:500].rstrip(".")

@@ -65,8 +65,7 @@ _LONG_RUNNING: Final[dict[str, set[str]]] = {}
 class ComposeCluster(DockerCluster):
     """A cluster that runs a compose project.
 
-    `image` is the node image, used for the helper container that holds each node's namespaces. Unlike in other
-    backends, `up` also starts the servers."""
+    `image` is the node image, which the holders run. Unlike in other backends, `up` also starts the servers."""
 
     runs_only_own_commands = True
 
@@ -108,16 +107,18 @@ class ComposeCluster(DockerCluster):
         self._containers: dict[str, ServiceContainer] = {}
         connected = [each for name, each in project.services.items() if name != project.client and not each.offline]
         self._closed = [each.name for each in connected if not each.network_of and (block_outbound or each.internal)]
+        """The names of the closed services. One that shares another's network follows that one, and is not listed."""
         self._open = [each for each in connected if (each.network_of or each.name) not in self._closed]
+        """The services that can reach the outside."""
         self._holders: dict[str, ServiceContainer] = {}
-        """The holders of the closed services. A supporting service has one only then."""
+        """The holders of the closed services. A supporting service has a holder only if it is closed."""
         self._client_containers: list[ServiceContainer] = []
         self._recreating = {name: asyncio.Lock() for name in project.services}
         self._failed_logs: dict[str, bytes] | None = None
         """The logs after a failed start, which removes the containers."""
         self._main_ports = {node.name: self._main_port(node) for node in self._topology}
         self._candidates: dict[str, list[int]] = {}
-        """The ports on which to try the client, unless the user has said where clients connect."""
+        """By node, the ports on which to try the client. It is empty if the user has said where clients connect."""
         if probe is not None and not any(entry.clients for entry in project.selected.values()):
             self._candidates = {node.name: self._candidate_ports(node) for node in self._topology}
 
@@ -190,14 +191,14 @@ class ComposeCluster(DockerCluster):
                 log.warning("%s", warning)
                 self._notify(f"warning: {warning}")
 
-    async def _close(self, name: str) -> None:
+    async def _block_outbound(self, name: str) -> None:
         """Blocks a service's outbound connections. A supporting service first gets a holder for the rules."""
         image = await in_thread(lambda: self.client.images.get(self._image).attrs)
         service = replace(self._project.services[name], platform=None, stop_signal=None)
         holder = ServiceContainer(self.client, self._resource_name(name), service, image)
         if name not in self._project.nodes:
             spec = ContainerSpec(["sleep", "infinity"], {}, [], {"cap_add": ["NET_ADMIN", "NET_RAW"]})
-            await holder.create(self._connected(name, spec), self._labels)
+            await holder.create(self._connect_to_network(name, spec), self._labels)
             await holder.start()
         await outbound.block(holder)
         self._holders[name] = holder
@@ -205,19 +206,9 @@ class ComposeCluster(DockerCluster):
     async def _up(self) -> None:
         self._describe()
         await super()._up()
-        await gather_all([self._close(name) for name in self._closed])
+        await gather_all([self._block_outbound(name) for name in self._closed])
         await self._prepare_launcher()
-        self._containers = {
-            name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
-            for name, service in self._project.services.items()
-            if name != self._project.client
-        }
-        await gather_all([self._seed_volumes(name) for name in self._project.services])
-        if self._faulty_disks:
-            await gather_all(
-                [run_checked(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes]
-            )
-        await gather_all([self._create(name) for name in self._containers])
+        await self._create_containers()
         client = ComposeClientService(self.client.api, self._create_client) if self._project.client else None
         nodes = {node.name: replace(node, server=self._server(node), client_service=client) for node in self.nodes}
         try:
@@ -232,12 +223,27 @@ class ComposeCluster(DockerCluster):
         self._routes.update(dict(self._host_port_routes()))
         self._nodes = tuple(await gather_all([self._with_supporting_ports(node) for node in nodes.values()]))
 
+    async def _create_containers(self) -> None:
+        """Fills the volumes, and creates the container of each service except the client program."""
+        self._containers = {
+            name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
+            for name, service in self._project.services.items()
+            if name != self._project.client
+        }
+        await gather_all([self._seed_volumes(name) for name in self._project.services])
+        if self._faulty_disks:
+            await gather_all(
+                [run_checked(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes]
+            )
+        await gather_all([self._create(name) for name in self._containers])
+
     async def _start_services(self, nodes: Mapping[str, Node]) -> None:
         """Starts the services, and meanwhile checks the guesses: a wrong one may be why a node never becomes ready."""
         project, timeout_s = self._project, max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
         long_running = _LONG_RUNNING.setdefault(str(project.path), set())
-        unknown = [name for name in project.supporting if name not in long_running]
-        jobs = {name: LONG_TIMEOUT_S for name in unknown if may_be_job(name, project.services, nodes)}
+        # How long to wait for each job: briefly for a service that may be one, and longer for one that certainly is.
+        undecided = [name for name in project.supporting if name not in long_running]
+        jobs = {name: LONG_TIMEOUT_S for name in undecided if may_be_job(name, project.services, nodes)}
         jobs |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
         doubtful = doubtful_nodes(project, self._topology) if self._probe else set()
         may_finish = {name for name in doubtful if not project.services[name].restart_policy.on_success}
@@ -255,10 +261,12 @@ class ComposeCluster(DockerCluster):
                     tasks.create_task(observer.check(startup))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        long_running |= startup.still_running
+        long_running.update(startup.still_running)  # later runs of this process do not wait for these
 
     async def _with_supporting_ports(self, node: Node) -> Node:
-        """Notes which of the ports in the file a supporting node really uses, so that a restart can wait for them."""
+        """For a node of a role without clients, notes which of its ports in the file it really listens on.
+
+        A restart of the node then waits for those ports."""
         if node.name not in self._topology.supporting_nodes:
             return node
         known = find_ports(self._project, node.name)
@@ -268,6 +276,7 @@ class ComposeCluster(DockerCluster):
         return replace(node, layout=replace(node.layout, supporting_ports=tuple(ports)))
 
     async def _prepare_launcher(self) -> None:
+        """Prepares the launcher that skews the services' clocks (server_process.py), or disables clock skew."""
         if not self._skewed:
             return
         holder = await in_thread(lambda: self.client.images.get(self._image).attrs)
@@ -306,7 +315,8 @@ class ComposeCluster(DockerCluster):
         if guess or not all(node.clients for node in self._topology):
             addresses = ", ".join(f"{name}:{self._main_ports[name]}" for name in self._topology.client_nodes)
             self._notify(f"clients connect to {addresses}{' (a guess, to be checked)' if guess else ''}")
-        pinned, declared = {entry.port for entry in project.selected.values() if entry.port}, self._traits.client_ports
+        pinned = {entry.port for entry in project.selected.values() if entry.port}
+        declared = self._traits.client_ports
         if pinned and declared and pinned.isdisjoint(declared):
             self._notify(f"warning: the port {min(pinned)} in `services` overrides {declared[0]} in `client_ports`")
         for name in sorted(project.others.keys() - project.services.keys()):
@@ -394,15 +404,15 @@ class ComposeCluster(DockerCluster):
         if service.network_of or name in self._closed:
             spec.host_options["network_mode"] = f"container:{self._network_owner(service.network_of or name)}"
             return spec
-        return self._connected(name, spec)
+        return self._connect_to_network(name, spec)
 
     def _network_owner(self, name: str) -> str:
         """Returns the name of the container that has a service's address and ports."""
         has_holder = name in self._project.nodes or name in self._closed
         return self._resource_name(name) if has_holder else self._containers[name].name
 
-    def _connected(self, name: str, spec: ContainerSpec) -> ContainerSpec:
-        """Gives a container the address, names and ports of a supporting service."""
+    def _connect_to_network(self, name: str, spec: ContainerSpec) -> ContainerSpec:
+        """Adds the address, names and ports of a supporting service to `spec`, and returns it."""
         service, ports = self._project.services[name], self._client_ports(name)
         spec.host_options |= {
             **service.network_options,
@@ -447,12 +457,14 @@ class ComposeCluster(DockerCluster):
 
     async def _recreate(self, name: str) -> None:
         """Replaces a stopped container, as `compose up` does for a new image. Only what is mounted survives."""
-        container, where = self._containers[name], (self.client, name, self._containers[name].name)
-        saved = await container.call("copy files from", partial(self._volumes.save_files, *where))
+        container = self._containers[name]
+        save = partial(self._volumes.save_files, self.client, name, container.name)
+        saved = await container.call("copy files from", save)
         async with self._recreating[name]:
             await container.remove()
             await container.create(self._service_spec(name), self._labels)
-        await container.call("copy files to", partial(self._volumes.restore_files, *where, saved))
+        restore = partial(self._volumes.restore_files, self.client, name, container.name, saved)
+        await container.call("copy files to", restore)
 
     async def _remove_data(self, name: str) -> None:
         """Empties a stopped node's data directory from a helper container, since its own image may have no tools."""
@@ -471,14 +483,15 @@ class ComposeCluster(DockerCluster):
         return [alias for service in self._project.network_group(name) for alias in service.aliases]
 
     def _main_port(self, node: TopologyNode) -> int:
-        """Returns the container port behind `Node.port`: the holder's if no client connects. Raises BadInput."""
+        """Returns the container port behind `Node.port`, which is SSH_PORT if no client connects. Raises BadInput."""
         if SSH_PORT in self._project.services[node.name].ports:
             raise BadInput(f"Service {node.name} uses port {SSH_PORT}, which raftstorm needs to control the node.")
         if node.client_ports or node.name in self._topology.supporting_nodes:
             return next(iter(node.client_ports), SSH_PORT)
         internal = find_ports(self._project, node.name).internal
         candidates = [port for port in self._candidate_ports(node) if port not in internal]
-        if len(candidates) != 1 and not (candidates and self._probe):
+        can_choose = len(candidates) == 1 or (candidates and self._probe)  # a probe will correct a wrong choice
+        if not can_choose:
             raise BadInput(
                 f"The client port of service {node.name} is unknown: list it under 'ports' or 'expose' in "
                 f"{self._project.path}, or in the system's `client_ports`."

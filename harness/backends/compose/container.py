@@ -33,7 +33,9 @@ POLL_INTERVAL_S: Final = 0.1
 _WHOLE_LOG: Final = LogConfig(type="json-file", config={"max-size": "1000g", "max-file": "2"})
 """Overrides the daemon's rotation, which could drop an early panic. A single file would conflict with `compress`."""
 _IDLE: Final = re.compile(r"(\S*/)?((ba|a|z)?sh|cat|sleep (inf\w*|\d{3,}|\d+[hd])|tail -[fF] .*)")
+"""A command that only keeps a container running."""
 _WRAPPER: Final = re.compile(r"(\S*/)?((ba|a|z)?sh|docker-init|tini|dumb-init) ")
+"""A command that only runs another one."""
 _HEALTH_DEFAULTS: Final = {
     "Test": ["NONE"],
     "Interval": 30e9,
@@ -54,7 +56,7 @@ class ContainerSpec:
     host_options: dict[str, Any]
     create_options: dict[str, Any] = field(default_factory=dict)
     attached: bool = False
-    """True if the harness reads its output, so that the engine need not log it, and its input ends on detaching."""
+    """True if the harness attaches to the container. Its output is then not logged, and its input ends on detaching."""
 
 
 def container_spec(service: Service, image: Image, mounts: Sequence[Mount]) -> ContainerSpec:
@@ -136,7 +138,7 @@ class ServiceContainer:
         return None if state["Running"] else int(state["ExitCode"])
 
     async def is_idle(self) -> bool:
-        """Returns True if its processes only keep it running, as a shell for people or `sleep infinity` does."""
+        """Returns True if its processes only keep it running, as an interactive shell or `sleep infinity` does."""
         with suppress(CannotRun):  # it has just exited
             processes = (await self.call("list the processes of", partial(self._api.top, self.name)))["Processes"]
             commands = [process[-1].strip() for process in processes or () if not _WRAPPER.match(process[-1])]
@@ -189,7 +191,8 @@ class ServiceContainer:
     async def execute(self, argv: Sequence[str], *, timeout_s: float) -> CommandResult:
         """Runs a program in the container. One that times out is abandoned, since the engine cannot kill it."""
         action = "run a command in"
-        environment = {assertion_files.VARIABLE: "/dev/null"}  # a tool with the SDK would truncate the server's file
+        # A program that uses the assertion SDK would otherwise truncate the file of the server's assertions.
+        environment = {assertion_files.VARIABLE: "/dev/null"}
         create = partial(self._api.exec_create, self.name, list(argv), environment=environment)
         process = (await self.call(action, create))["Id"]
         stream = await self.call(action, lambda: self._api.exec_start(process, stream=True, demux=True))

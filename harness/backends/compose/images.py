@@ -45,11 +45,12 @@ def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[
 
     Every run or search builds again, from cache, so that it never tests stale code. Raises CannotRun."""
     tags = _build(project, progress)
-    built = {project.services[name].image: tag for name, tag in tags.items()}
+    # A service may run an image that another one builds, and name it by that service's `image`.
+    tag_by_image = {project.services[name].image: tag for name, tag in tags.items()}
     images: dict[str, Image] = {}
     with closing(connect()) as client:
         for name, service in project.services.items():
-            tag = tags.get(name) or built.get(service.image)
+            tag = tags.get(name) or tag_by_image.get(service.image)
             assert tag or service.image, "Compose rejects a service with neither an image nor a build"
             policy = "never" if tag else service.pull_policy
             images[name] = _obtain(client, service, str(tag or service.image), policy, progress)
@@ -74,6 +75,7 @@ def local_image_volumes(project: Project, name: str) -> list[str] | None:
 
 
 def _build_spec(service: Service) -> dict[str, Any]:
+    """Returns a service definition that only builds. Its `image` is a tag that is derived from the build's settings."""
     spec: dict[str, Any] = {"build": {key: value for key, value in (service.build or {}).items() if key != "tags"}}
     spec |= {"platform": service.platform} if service.platform else {}
     return {**spec, "image": f"{BUILD_REPOSITORY}:{sha256(json.dumps(spec, sort_keys=True).encode()).hexdigest()[:12]}"}
@@ -83,7 +85,9 @@ def _build(project: Project, progress: Callable[[str], object]) -> dict[str, str
     """Runs each distinct build once, and returns the tags by service."""
     specs = {name: _build_spec(service) for name, service in project.services.items() if service.build is not None}
     if specs:
-        builder = {spec["image"]: name for name, spec in reversed(specs.items())}
+        builder: dict[str, str] = {}  # for each tag, the first service that builds it
+        for name, spec in specs.items():
+            builder.setdefault(spec["image"], name)
         secrets = {key: value for name in specs for key, value in project.services[name].build_secrets.items()}
         builds = {name: specs[name] for name in sorted(builder.values())}
         once_per_search(("build", builds), lambda: cli.build(builds, progress, secrets))

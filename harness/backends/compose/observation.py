@@ -3,6 +3,9 @@
 Three things are observed: which nodes exit with code 0, where the user's client works, and which services connect to
 which. Only what `--services` and `client_ports` leave open is checked. The topology of a cluster never changes, so a
 wrong guess raises WrongGuess with a `--services` that leaves nothing open, and the stack starts again.
+
+To *probe* a port is to run the user's client against it. An *outsider* is a service that should get no faults, such as
+a job or a tool. A node is *doubtful* if it may turn out to be one.
 """
 
 from __future__ import annotations
@@ -32,7 +35,7 @@ POLL_INTERVAL_S: Final = 0.25
 TIMEOUT_S: Final = 5.0
 """How long a guess may fail before other ports are tried, and again once the client works somewhere else."""
 LONG_TIMEOUT_S: Final = 20.0
-"""The same where a slow start is the more likely reason."""
+"""Replaces TIMEOUT_S where a slow start is a more likely reason for the failure than a wrong guess."""
 
 
 @dataclass
@@ -54,13 +57,14 @@ class Observer:
         self._doubtful = doubtful_nodes(self.project, self.topology)
         """The nodes that may turn out to be jobs or tools."""
         self._groups: dict[tuple[str, str], list[str]] = {}
-        """One node that works speaks for its group, because followers may reject the client."""
+        """The nodes of each group. It is enough that the client works on one, because followers may reject it."""
         for node in self.topology:
             self._groups.setdefault((node.role, stem(node.name)), []).append(node.name)
         self._sockets = dict.fromkeys(self.nodes, Sockets())
         self._results: dict[tuple[str, int], ProbeResult] = {}
-        """What the client has met on each node and port."""
+        """The latest result of probing each node and port."""
         self._exits: dict[str, int | None] = {}
+        """Each node's exit code. It is None while the node runs, and for a node that cannot be a job."""
 
     async def check(self, startup: Startup) -> None:
         """Returns if the guesses hold, or if the client works nowhere. Otherwise raises WrongGuess."""
@@ -95,6 +99,7 @@ class Observer:
 
     async def _watch(self, startup: Startup) -> None:
         """Probes until the guess works, the client has worked elsewhere for a while, or nothing will work."""
+        # The last two are moved forward until the client works somewhere, and until startup is done.
         began = working_since = started_since = time.monotonic()
         while True:
             now = time.monotonic()
@@ -128,8 +133,8 @@ class Observer:
 
     async def _inspect(self) -> None:
         sockets = await gather_all([read_sockets(node) for node in self.nodes.values()])
-        for name, now in zip(self.nodes, sockets, strict=True):
-            self._sockets[name] = now._replace(dialed=now.dialed | self._sockets[name].dialed)
+        for name, current in zip(self.nodes, sockets, strict=True):
+            self._sockets[name] = current._replace(dialed=current.dialed | self._sockets[name].dialed)
             may_end = name in self._doubtful and not self.project.services[name].restart_policy.on_success
             self._exits[name] = await self.containers[name].exit_code() if may_end else None
 
@@ -162,7 +167,7 @@ class Observer:
             for port in self._ranked_ports(name):
                 if self._results.get((name, port)) is ProbeResult.WORKS:
                     working.setdefault(name, port)
-        return dict(reversed(working.items()))  # of two equally large roles, the later one is chosen
+        return working
 
     def _fails(self, names: Sequence[str]) -> bool:
         """Returns True for a running group that should serve clients, but does not on the guessed ports."""
@@ -180,8 +185,8 @@ class Observer:
 
     async def _may_be_job(self, waited_s: float) -> bool:
         """Returns True while a node that listens on no port may yet start to, or finish."""
-        quiet = [name for name in self._doubtful if self._exits[name] is None and not self._sockets[name].listening]
-        quiet = [name for name in quiet if not self.project.services[name].restart_policy.on_success]
+        may_finish = [name for name in self._doubtful if not self.project.services[name].restart_policy.on_success]
+        quiet = [name for name in may_finish if self._exits[name] is None and not self._sockets[name].listening]
         return waited_s < LONG_TIMEOUT_S and not all([await self.containers[name].is_idle() for name in quiet])
 
     def _choose_ports(self, working: Mapping[str, int]) -> dict[str, int]:
@@ -192,7 +197,8 @@ class Observer:
         serving_roles = {roles[name] for name in working if name in self._guess}
         if not serving_roles:  # the guess was wrong altogether, so take the largest role that works
             sizes = Counter(roles.values())
-            serving_roles = {max((roles[name] for name in working), key=sizes.__getitem__)}
+            working_roles = [roles[name] for name in working]
+            serving_roles = {max(reversed(working_roles), key=sizes.__getitem__)}  # the later one wins a tie
         ports: dict[str, int] = {}
         for (role, _), names in self._groups.items():
             found = [working[name] for name in names if name in working]
@@ -204,8 +210,8 @@ class Observer:
 
     def _port_like(self, port: int, name: str) -> int:
         """Returns the port that works on another node of the group, unless this node listens only on others."""
-        own = [each for each in self.candidates[name] if each in self._sockets[name].listening]
-        return own[0] if own and port not in own else port
+        listening = [each for each in self.candidates[name] if each in self._sockets[name].listening]
+        return listening[0] if listening and port not in listening else port
 
     async def _address(self, name: str) -> str:
         if name in self.nodes:
@@ -217,12 +223,12 @@ class Observer:
         """Returns the nodes that are not part of the cluster, with the reasons."""
         reasons = {}
         for name in sorted(self._doubtful - set(serving)):
-            own, others = self._sockets[name], [other for other in self.nodes if other != name]
+            sockets, others = self._sockets[name], [other for other in self.nodes if other != name]
             if await self._is_needed(name, others):
                 continue
-            if own.contacted.isdisjoint([await self._address(other) for other in others]):
+            if sockets.contacted.isdisjoint([await self._address(other) for other in others]):
                 reasons[name] = "it exchanges no traffic with the cluster"
-            elif own.listening and own.dialed and not any(self._same_image(name, other) for other in others):
+            elif sockets.listening and sockets.dialed and not any(self._same_image(name, other) for other in others):
                 reasons[name] = "a tool, since no node connects to it"
         return reasons
 
@@ -250,7 +256,7 @@ class Observer:
         for name in self.project.roles:
             if name in outsiders:
                 continue
-            port = None if inferred.get(name) == ports.get(name) else ports.get(name)
+            port = None if inferred.get(name) == ports.get(name) else ports.get(name)  # state it only if necessary
             selection.append(Selector(name, self._role_to_state(name, ports, outsiders), name in ports, port))
             if name in ports and ports[name] != self._guess.get(name):
                 changes.append(f"the client works on {name}:{ports[name]}")

@@ -1,6 +1,6 @@
 """Keeps services from reaching anything outside the run, and reports what they tried to reach.
 
-An internal Docker network would do the first, but it publishes no ports and drops packets without a trace. So firewall
+An internal Docker network would block them too, but it publishes no ports and drops packets silently. So firewall
 rules reject such connections instead. They are set in each service's *holder*, the container that owns its network
 namespace, and are thus in force before the service starts.
 """

@@ -80,18 +80,19 @@ class _Mention(NamedTuple):
 
     port: int
     label: str
-    """The name of the setting, and the scheme of the address. That of a Kafka listener is its name."""
+    """The name of the setting, and the scheme of the address. Kafka uses the name of a listener as its scheme."""
 
 
 def find_ports(project: Project, name: str) -> Ports:
     service, default = project.services[name], identify(project.services[name]).port
-    own = list(_mentions(service, service))
+    own = list(_mentions(service, service))  # in its own settings
     anywhere = [each for other in project.services.values() for each in _mentions(other, service)]
     named_internal = {each.port for each in own if _INTERNAL_SETTING.search(each.label)}
     named_otherwise = {each.port for each in own if not _INTERNAL_SETTING.search(each.label)}
     preferred = {each.port for each in own if _CLIENT_SETTING.search(each.label)} - named_internal
     # One port may serve both peers and clients, as in `--listen-addr=:26257 --join=db1:26257`.
-    also_for_clients = named_otherwise or named_internal & {default}
+    # If only internal settings name any port, the software's default client port still counts as one for clients.
+    also_for_clients = named_otherwise or (named_internal & {default})
     peers = [other for other, role in project.roles.items() if other != name and role == project.roles.get(name)]
     return Ports(
         listed=tuple(dict.fromkeys(port for member in project.network_group(name) for port in member.ports)),

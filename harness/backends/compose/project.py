@@ -2,7 +2,8 @@
 
 `read_project` is the entry point. It lets Compose resolve the file, makes one service of each replica, and parses those
 (service_definition.py). The nodes are what `--services` selects, or else all services but the *outsiders*, such as jobs
-and tools (roles.py, application.py). A service that uses an unsupported key is left out, unless a node needs it.
+and tools (roles.py, application.py). A service that uses an unsupported key is left out. If a node needs that service,
+the file is rejected instead.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class Subnet:
     network: IPv4Network
     gateway: str
     addresses: Mapping[str, str]
-    """An address for every service, because the engine could give away a static one before its owner has started."""
+    """An address for every service. If the engine chose some, it could take another service's static address."""
 
     def check_free(self, client: docker.DockerClient, path: str) -> None:
         """Raises CannotRun if one of the engine's networks overlaps this one."""
@@ -75,7 +76,8 @@ def plan_subnet(path: str, config: Config, services: Mapping[str, Service]) -> S
         network = IPv4Network(pool["subnet"], strict=False)
         gateway = _choose_gateway(pool, network, fixed.values())
         free = _free_addresses(network, {gateway, *fixed.values()})  # `next` raises StopIteration once it is empty
-        addresses = {name: fixed.get(name) or next(free) for name, s in services.items() if not s.network_of}
+        with_own_network = [name for name, service in services.items() if not service.network_of]
+        addresses = {name: fixed.get(name) or next(free) for name in with_own_network}
     except (ValueError, IndexError) as error:
         raise BadInput(f"A static address or subnet in {path} is invalid: {error}.") from error
     except StopIteration:
@@ -102,7 +104,8 @@ def _choose_gateway(pool: Config, network: IPv4Network, taken: Collection[IPv4Ad
     """Returns the gateway in the file, or else a free address. Raises StopIteration if the subnet is full."""
     if pool.get("gateway"):
         return IPv4Address(pool["gateway"])
-    return next(_free_addresses(network, taken)) if network[1] in taken else network[1]
+    usual = network[1]
+    return next(_free_addresses(network, taken)) if usual in taken else usual
 
 
 def _free_addresses(network: IPv4Network, taken: Collection[IPv4Address]) -> Iterator[IPv4Address]:
@@ -175,6 +178,7 @@ class Project:
             return False
         if volume.kind != "bind" or not users:
             return True
+        # A program's directory that overlaps another role's is shared with that role. A store's is its own anyway.
         return self.is_store(users[0]) or not self._is_overlapped(users[0], volume)
 
     def _mounts(self, name: str, source: str) -> bool:
@@ -202,7 +206,8 @@ class Project:
 
     def dependencies(self, name: str) -> list[str]:
         """Returns the other nodes that a node needs, directly or through another service."""
-        return [other for other in _needed([name], self.services)[1:] if other in self.nodes]
+        _, *needed = _needed([name], self.services)  # the first is the node itself
+        return [other for other in needed if other in self.nodes]
 
     def diskless_nodes(self, data_directory: str | None, image_volumes: ImageVolumes) -> list[str]:
         """Returns the nodes without a known data directory."""
@@ -210,6 +215,7 @@ class Project:
         def has_disk(name: str, from_image: Collection[str]) -> bool:
             return any(map(self.holds_node_data, self.volumes(name, data_directory, from_image)))
 
+        # `image_volumes` asks the Docker engine, so call it only for the nodes that the file leaves open.
         without_disk_in_file = [name for name in self.nodes if not has_disk(name, ())]
         return [name for name in without_disk_in_file if not has_disk(name, image_volumes(name) or ())]
 
@@ -226,8 +232,9 @@ class Project:
             reason = f"the data directory of {name} is unknown; list it under the service's 'volumes'"
             if image_volumes(name) is None:
                 reason += ", or run once without this fault, so that the image is here and its VOLUME can be read"
-            is_replicated = [*self.roles.values()].count(self.roles[name]) > 1 and not self.is_stateless(name)
-            if is_replicated or len(diskless) == len(self.nodes):
+            # Disk faults can pass over a node without a disk, unless it is a replica of the data, or no node has one.
+            has_replicas = [*self.roles.values()].count(self.roles[name]) > 1
+            if (has_replicas and not self.is_stateless(name)) or len(diskless) == len(self.nodes):
                 return reasons | dict.fromkeys(("power", "disks", "upgrades"), reason)
             if not self.is_stateless(name):  # a new container would lose its data
                 reasons.setdefault("upgrades", reason)
@@ -245,8 +252,8 @@ def read_project(
 
     The file may refer to `variables`, and they are also added to the environment of every node."""
     config, unset_variables = resolve(path, variables, overrides)
-    others = {name: service for name, service in config["services"].items() if name != client}
-    project = parse_project(path, {**config, "services": others}, services, unset_variables)
+    without_client = {name: service for name, service in config["services"].items() if name != client}
+    project = parse_project(path, {**config, "services": without_client}, services, unset_variables)
     if client is not None:
         if client not in config["services"]:  # as with `compose run`, naming a service overrides its profiles
             config, _ = resolve(path, {**variables, **ALL_PROFILES}, overrides)
@@ -278,31 +285,38 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
     """Parses the output of `compose config`. `nodes` is the value of `--services`. Raises BadInput."""
     selectors, excluded = parse_selection(nodes)
     file = _parse_file(path, config)
+
+    # Choose the nodes: those that --services selects, or else all services that are neither unwanted nor outsiders.
     unwanted = _unwanted(file, excluded)
     selected = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
     candidates = _without(file.services, unwanted)
     outsiders = _outsiders(file, candidates)
-    chosen = list(selected) if selectors else [name for name in candidates if name not in outsiders]
-    if not chosen:
+    node_names = list(selected) if selectors else [name for name in candidates if name not in outsiders]
+    if not node_names:
         raise BadInput(f"The compose file {path} has no services{' to run' if file.replicas else ''}.")
-    for name in chosen:
+    for name in node_names:
         _check_can_be_node(name, file.services[name], unwanted)
-    for name in _needed(chosen, candidates):
+    for name in _needed(node_names, candidates):
         if name in file.problems:
-            raise BadInput(f"Service {name} in {path}: {file.problems[name]}.{_advice(file, name, chosen, selected)}")
+            raise BadInput(
+                f"Service {name} in {path}: {file.problems[name]}.{_advice(file, name, node_names, selected)}"
+            )
 
+    # Decide which of the other services run, and note why each is not a node.
     left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()} | unwanted
     running = _without(file.services, left_out)
     _check_order(path, running)
     others = dict(left_out)
-    for name in sorted(set(file.services) - set(chosen) - set(left_out)):
-        others[name] = _why_no_node(file.services[name], name in running, bool(selected), outsiders)
+    for name in sorted(set(file.services) - set(node_names) - set(left_out)):
+        others[name] = _why_no_node(
+            file.services[name], outsiders, is_running=name in running, has_selection=bool(selected)
+        )
     return Project(
         path,
         running,
-        tuple(chosen),
+        tuple(node_names),
         tuple(unset_variables),
-        roles=_node_roles(file, chosen, selected),
+        roles=_node_roles(file, node_names, selected),
         selected=selected,
         excluded=tuple(excluded),
         others=others,
@@ -317,7 +331,7 @@ class _ComposeFile:
 
     services: Mapping[str, Service]
     problems: Mapping[str, str]
-    """Why some containers cannot run. Those are only outlined in `services`, to tell whether they are needed."""
+    """Why some containers cannot run. For those, `services` has only enough to tell whether a node needs them."""
     replicas: Mapping[str, list[str]]
     """The containers of each service in the file."""
     roles: Mapping[str, list[str]]
@@ -348,7 +362,7 @@ def _parse_file(path: str, config: Config) -> _ComposeFile:
 
 
 def _outsiders(file: _ComposeFile, candidates: Mapping[str, Service]) -> dict[str, str]:
-    """Returns the services that are no nodes by default, each with the reason."""
+    """Returns the services that are not nodes by default, each with the reason."""
     if file.is_application:
         return settle_outsiders(candidates, Stack(candidates).outsiders(file.problems))
     return settle_outsiders(candidates, find_outsiders(candidates, file.roles))
@@ -380,7 +394,7 @@ def _advice(file: _ComposeFile, name: str, nodes: Sequence[str], selected: Colle
     return ""
 
 
-def _why_no_node(service: Service, is_running: bool, has_selection: bool, outsiders: Mapping[str, str]) -> str:
+def _why_no_node(service: Service, outsiders: Mapping[str, str], *, is_running: bool, has_selection: bool) -> str:
     if not is_running:  # it shares the network of a service that is left out
         return f"left out with {service.network_of}"
     return "not in --services" if has_selection and not service.network_of else outsiders[service.name]
@@ -403,7 +417,7 @@ def _without(services: Mapping[str, Service], left_out: Collection[str]) -> dict
 
 
 def _needed(nodes: Sequence[str], services: Mapping[str, Service]) -> list[str]:
-    """Returns the nodes, their sidecars, and everything that these need in turn."""
+    """Returns the nodes, the services that share their networks, and everything that these need in turn."""
     needed = [*nodes, *(name for name, service in services.items() if service.network_of in nodes)]
     for name in needed:  # the list grows during the loop
         if name in services:
@@ -446,7 +460,7 @@ def _replica_names(path: str, name: str, service: Config) -> list[str]:
 
 def _references(service: Config, names: dict[str, list[str]]) -> dict[str, Any]:
     """Returns a service's `depends_on` and `network_mode`, with replicas in place of the services that they name."""
-    owner = service.get("network_mode", "").partition("service:")[2]
+    owner = service.get("network_mode", "").partition("service:")[2]  # the service whose network this one shares
     declared = service.get("depends_on", {})
     # Sharing a network and `links` imply dependencies. Compose 1 may give `depends_on` as a list of names.
     implied = [owner, *(link.partition(":")[0] for link in service.get("links", ()))]
@@ -456,6 +470,5 @@ def _references(service: Config, names: dict[str, list[str]]) -> dict[str, Any]:
     depends_on = {replica: setting for name, setting in settings.items() for replica in names.get(name, [name])}
     if not owner:
         return {"depends_on": depends_on}
-    if names.get(owner):
-        owner = names[owner][0]
-    return {"depends_on": {owner: {}, **depends_on}, "network_mode": f"service:{owner}"}
+    owner_replica = names[owner][0] if names.get(owner) else owner
+    return {"depends_on": {owner_replica: {}, **depends_on}, "network_mode": f"service:{owner_replica}"}

@@ -63,7 +63,7 @@ def group_services(
     jobs = find_jobs(services)
     groups: list[list[Service]] = []
     for service in services.values():
-        # The service joins every group in which it has a replica, but jobs stay apart from other services.
+        # Merge the service with all groups in which it has a replica. Jobs stay apart from other services.
         comparable = [group for group in groups if (group[0].name in jobs) == (service.name in jobs)]
         merged = []
         for group in comparable:
@@ -125,7 +125,7 @@ def awaited_jobs(services: Mapping[str, Service]) -> set[str]:
 
 
 def find_jobs(services: Mapping[str, Service]) -> set[str]:
-    """Returns the services that another waits to complete, and those without ports whose name says that they set up."""
+    """Returns the services whose completion another waits for, and those with no ports and a name such as "init"."""
     return awaited_jobs(services) | {name for name, each in services.items() if not each.ports and has_job_name(name)}
 
 
@@ -147,7 +147,8 @@ def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str
     reasons |= {name: "a tool" for name, service in services.items() if identify(service).tier == Tier.TOOL}
     needed = {name for service in services.values() for name in needs(service, services)}
     for name, service in services.items():
-        if [name] not in roles.values() or name in needed or service.ports or exposed_ports(service):
+        is_alone_in_role = [name] in roles.values()
+        if not is_alone_in_role or name in needed or service.ports or exposed_ports(service):
             continue
         software = identify(service)
         runs_store_client = program(service) and software.tier in (Tier.STORE, Tier.BACKING)
@@ -157,7 +158,9 @@ def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str
 
 
 def settle_outsiders(services: Mapping[str, Service], guessed: dict[str, str]) -> dict[str, str]:
-    """Returns the `guessed` outsiders and the services that cannot be nodes, dropping guesses that leave no node."""
+    """Returns the `guessed` outsiders, and the services that cannot be nodes.
+
+    If that would leave no node, only the jobs are kept of the guesses. If that leaves none either, no guess is."""
     certain = {name: f"shares the network of {s.network_of}" for name, s in services.items() if s.network_of}
     certain |= {name: "it has no network" for name, service in services.items() if service.offline}
     only_jobs = dict.fromkeys(find_jobs(services), "a job")

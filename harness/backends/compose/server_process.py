@@ -1,4 +1,12 @@
-"""Starts a node's service container and tracks its processes from inside the holder."""
+"""Starts a node's service container and tracks its processes from inside the holder.
+
+The *holder* is the container of the node image whose network and PID namespaces the service's container joins.
+
+For clock skew, the clock launcher (harness/on_nodes/clock) must start a server whose image may contain nothing else. So
+the service's container starts a *placeholder*: a static program from a volume that it shares with its holder. The
+launcher runs in the holder, attaches to the placeholder, and makes it exec the real entrypoint. That process already
+has the service's user, environment, limits and files.
+"""
 
 from __future__ import annotations
 
@@ -28,11 +36,12 @@ from raftstorm.harness.shell.sockets import mark_start_command
 
 EXIT_TIMEOUT_S: Final = 30.0
 
-# Only the holder's processes have its log volume mounted. Unlike namespace links, mountinfo is readable without
-# CAP_SYS_PTRACE, and unlike cgroups it also differs on rootless engines.
+# Lists the service's processes: those that do not have the holder's log volume mounted. Unlike namespace links,
+# mountinfo is readable without CAP_SYS_PTRACE, and unlike cgroups it also differs on rootless engines.
 _LIST_PIDS: Final = f"grep -sL ' {IMAGE.logs} ' /proc/[0-9]*/mountinfo | cut -d/ -f3"
 
-# The container's first process has its parent outside the PID namespace. The file has the format of node-start.
+# Writes the pid and start time of the container's first process to the pid file, as node-start does on other nodes.
+# That process is the oldest one whose parent is outside the PID namespace, and so appears as 0.
 _RECORD_PID: Final = f"""\
 for pid in $({_LIST_PIDS}); do
     read -r stat 2>/dev/null < /proc/$pid/stat || continue
@@ -158,11 +167,15 @@ class ContainerServer:
 
     async def _record_exit(self) -> None:
         async with self._recording:
-            if self._started_ns is None or (state := (await self._container.inspect())["State"])["Running"]:
+            if self._started_ns is None:
+                return
+            state = (await self._container.inspect())["State"]
+            if state["Running"]:
                 return
             # Only the duration is used, because a remote engine has its own clock.
             ran = datetime.fromisoformat(state["FinishedAt"]) - datetime.fromisoformat(state["StartedAt"])
-            ran_ns, (before_ns, after_ns) = max(0, round(ran.total_seconds() * 1e9)), self._started_ns
+            ran_ns = max(0, round(ran.total_seconds() * 1e9))
+            before_ns, after_ns = self._started_ns
             exited = ServerExit(
                 node=self._container.service.name,
                 code=state["ExitCode"],
@@ -183,13 +196,6 @@ class ContainerServer:
             if time.monotonic() > deadline:
                 raise ControlError(f"Docker still lists {self._container.name} as running, but its process is gone.")
             await asyncio.sleep(POLL_INTERVAL_S)
-
-
-# Brings the clock launcher (harness/on_nodes/clock) to a service whose image may contain nothing but the server.
-#
-# The service's container starts a placeholder: a static program from a volume that it shares with its holder. The
-# launcher runs in the holder, attaches to the placeholder, and makes it exec the real entrypoint. That process already
-# has the service's user, environment, limits and files.
 
 
 def shared_volume(name: str, labels: Mapping[str, str]) -> Mount:

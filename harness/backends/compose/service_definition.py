@@ -181,10 +181,10 @@ def outline_service(name: str, project: Config) -> Service:
     config = project["services"][name]
     outline: dict[str, Any] = {"image": config.get("image") or repr(config.get("build"))}
     for key in ("x-aliases", "container_name", "hostname", "entrypoint", "command", "environment", "ports", "expose"):
-        with suppress(BadInput, KeyError):
+        with suppress(BadInput, KeyError):  # keep the key only if it is present, and parses on its own
             parse_service("outline", {"services": {"outline": {key: config[key]}}})
             outline[key] = config[key]
-    alias = name.lstrip(".")
+    alias = name.lstrip(".")  # a leading dot may be the very reason why the service cannot run
     return replace(parse_service(alias, {"services": {alias: outline}}), name=name)
 
 
@@ -226,7 +226,7 @@ def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
             published, target, protocol = entry.get("published"), entry["target"], entry.get("protocol")
         else:  # [[ADDRESS:]HOST-PORT:]CONTAINER-PORT[/PROTOCOL]
             mapping, _, protocol = str(entry).partition("/")
-            *_, published, target = f":{mapping}".split(":")
+            *_, published, target = f":{mapping}".split(":")  # the added colon makes a missing host port ""
         if (protocol or "tcp") == "tcp":
             first, _, last = str(target).partition("-")
             if not all(end.isdecimal() and 0 < int(end) < 65536 for end in (first, last or first)):
@@ -357,7 +357,8 @@ def _restart_policy(config: Config) -> RestartPolicy:
         condition, limit = policy.get("condition", "any"), str(policy.get("max_attempts", ""))
     restarts = condition not in ("no", "none")
     max_attempts = int(limit) if limit.isdecimal() else 0
-    return RestartPolicy(restarts, restarts and condition != "on-failure", max_attempts or None)
+    on_success = restarts and condition != "on-failure"
+    return RestartPolicy(on_failure=restarts, on_success=on_success, max_restarts=max_attempts or None)
 
 
 def _host_options(config: Config) -> dict[str, Any]:

@@ -1,6 +1,6 @@
 """Kills, stops and pauses the services that share a node's network.
 
-A sidecar has processes of its own, which the node's holder cannot see, so the Docker engine acts on them.
+Such a *sidecar* has its own PID namespace, which the node's shell cannot see, so the Docker engine acts on it.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ class ProcessesWithSidecars(ShellProcesses):
         super().__init__(world, nodes, system)
         self._sidecars = sidecars
         self._disturbed: set[str] = set()
-        """Healing starts only these. One that had finished by itself stays as it is."""
+        """The sidecars that a fault has stopped or paused. Healing starts only these, and none that exited itself."""
 
     async def _each(self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
         actions = {
@@ -49,10 +49,11 @@ class ProcessesWithSidecars(ShellProcesses):
         command, wanted = _CHANGES[action]
         try:
             state = await _state(container)
-            if wanted == "running" and (state == wanted or name not in self._disturbed):
+            is_healing = wanted == "running"
+            if is_healing and (state == "running" or name not in self._disturbed):
                 self._disturbed.discard(name)
                 return {"state": state}
-            if wanted != "running" and state != "running":
+            if not is_healing and state != "running":
                 raise FaultError(f"{name}: its container is {state}")
             self._disturbed.add(name)
             await container.change_state(command)

@@ -23,12 +23,14 @@ class Tier(IntEnum):
     TOOL = 0
     """Watches or uses the cluster without being part of it."""
     INTERNAL = 1
+    """A part of a cluster that clients do not connect to."""
     PROXY = 2
     UNKNOWN = 3
     BACKING = 4
     """Serves clients if it is alone, but usually supports another system."""
     STORE = 5
     FRONT = 6
+    """The part of a cluster that clients connect to, such as a query router."""
 
 
 class Software(NamedTuple):
@@ -103,14 +105,14 @@ def program(service: Service) -> tuple[str, ...]:
     argv = list(dropwhile(_starts_shell, _main_command(service)))
     if not argv or argv[0].startswith("-"):
         return ()
-    if _INTERPRETER.fullmatch(basename(argv[0])):  # the script counts, since one image often has those of several
+    if _INTERPRETER.fullmatch(basename(argv[0])):  # use the script, since one image may hold several services
         argv = list(dropwhile(lambda word: word.startswith("-"), argv[1:])) or argv
     subcommands = takewhile(lambda word: re.fullmatch(r"[a-z][a-z-]*", word) and word not in service.aliases, argv[1:])
     return (basename(argv[0]), *subcommands)
 
 
 def _main_command(service: Service) -> list[str]:
-    """Returns the words of a service's command. In a shell script, that is the last one that does more than wait."""
+    """Returns the words of a service's command. Of a shell script, it takes the last command that does not wait."""
     commands = [command.split() for command in re.split(r";|&&|\s&\s", " ".join(arguments(service)))]
     return next((each for each in reversed(commands) if each and each[0] not in _WAITING), commands[0])
 
@@ -145,10 +147,13 @@ def exposed_ports(service: Service) -> tuple[int, ...]:
     ports_by_stage: dict[str, list[int]] = {}
     ports: list[int] = []  # those of the current stage
     for line in re.sub(r"\\\s*\n", " ", _dockerfile(service).lower()).splitlines():
-        instruction, *operands = [word for word in line.split() if not word.startswith("--")] or [""]
+        tokens = [word for word in line.split() if not word.startswith("--")]
+        if not tokens:
+            continue
+        instruction, *operands = tokens
         if instruction == "from" and operands:  # FROM BASE [AS NAME]
             ports = list(ports_by_stage.get(operands[0], ()))
-            ports_by_stage[operands[-1]] = ports
+            ports_by_stage[operands[-1]] = ports  # the same list, which the stage's EXPOSE lines then extend
         elif instruction == "expose":
             ports += [int(match[1]) for match in map(_EXPOSED.fullmatch, operands) if match]
     target = str((service.build or {}).get("target")).lower()

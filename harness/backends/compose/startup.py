@@ -55,6 +55,7 @@ class Startup:
         self._started_s: dict[str, float] = {}
         self._next_check_s: dict[str, float] = {}
         self._awaited = {pair for container in containers.values() for pair in container.service.depends_on.items()}
+        """The pairs of a service and a condition, such as HEALTHY, that some other service waits for."""
 
     async def run(self) -> None:
         """Starts all services. Raises BadInput or CannotRun for the first one that fails."""
@@ -95,7 +96,8 @@ class Startup:
 
     async def _bring_up(self, name: str) -> None:
         for dependency, condition in self._containers[name].service.depends_on.items():
-            await (self._ready if condition in (HEALTHY, COMPLETED) else self._started)[dependency].wait()
+            events = self._ready if condition in (HEALTHY, COMPLETED) else self._started
+            await events[dependency].wait()
         await self._start(name)
         self._started[name].set()
         await self._wait_ready(name)
@@ -125,7 +127,7 @@ class Startup:
     async def _wait_ready(self, name: str) -> None:
         container, began = self._containers[name], time.monotonic()
         timeout_s = max(self._timeout_s, container.health_deadline_s if container.has_health_check else 0)
-        restarts = MAX_RESTARTS if name in self._nodes and container.service.restart_policy.on_failure else 0
+        restarts_left = MAX_RESTARTS if name in self._nodes and container.service.restart_policy.on_failure else 0
         may_finish = name not in self._nodes or name in self._doubtful
         while True:
             code, elapsed_s = await container.exit_code(), time.monotonic() - began
@@ -133,15 +135,15 @@ class Startup:
                 problem = await self._not_ready(name)
                 if problem is None:
                     return
-                # A hook that is still being repeated has its own timeout, and the better explanation.
+                # While an `on_start` hook is still retrying, wait longer: its own timeout gives a better error message.
                 awaits_hook = not all(hook.done() for hook in self._hooks)
                 if elapsed_s > (2 * timeout_s if awaits_hook else timeout_s):
                     raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
             elif code == 0 and may_finish:
                 return
-            elif restarts:
-                await asyncio.sleep(MAX_RESTARTS - restarts)
-                restarts -= 1
+            elif restarts_left:
+                await asyncio.sleep(MAX_RESTARTS - restarts_left)  # each restart waits a second longer
+                restarts_left -= 1
                 await self._start(name)
             else:
                 advice = "; if it is a job, remove it from --services" if code == 0 and len(self._nodes) > 1 else ""

@@ -96,7 +96,7 @@ class _Layout:
 def _describe_node(
     layout: _Layout, name: str, declared: DeclaredPorts, serving: Sequence[str], is_certain: bool
 ) -> TopologyNode:
-    """`serving` are the nodes that clients connect to, and `is_certain` is False if that was a guess."""
+    """Describes one node. `serving` are the nodes that clients connect to. `is_certain` is False if that is a guess."""
     project = layout.project
     role, serves = project.roles[name], name in serving
     guessed, client_ports = [], []
@@ -114,7 +114,8 @@ def _describe_node(
         if serves and not is_known:
             guessed.append("port")
     sidecars = tuple(service.name for service in project.network_group(name)[1:])
-    called = {project.roles.get(other, role) for other in needs(project.services[name], project.services)}
+    needed = needs(project.services[name], project.services)
+    called = {project.roles[other] for other in needed if other in project.roles}
     return TopologyNode(
         name,
         role,
@@ -134,9 +135,9 @@ def _node_port(layout: _Layout, name: str, serves: bool, declared: Sequence[int]
     if name in pinned:
         return pinned[name], True
     siblings = layout.members[layout.project.roles[name]]
-    if not serves:
-        declared = [*(pinned[other] for other in siblings if other in pinned), *declared]
-    return _client_port(layout.ports[name], [layout.ports[other] for other in siblings], declared)
+    # A node without clients is still polled, preferably at the port that --services gives the others of its role.
+    inherited = [] if serves else [pinned[other] for other in siblings if other in pinned]
+    return _client_port(layout.ports[name], [layout.ports[other] for other in siblings], [*inherited, *declared])
 
 
 def _is_one_kind(project: Project, names: Sequence[str]) -> bool:
@@ -150,6 +151,7 @@ def doubtful_nodes(project: Project, topology: Topology) -> set[str]:
     if project.selected or len(topology) == 1:
         return set()
     stems = [stem(name) for name in topology.client_nodes]
+    # The main replicas are those whose name, without its number, is the most common among the nodes with clients.
     main = [name for name in project.nodes if stem(name) == max(stems, key=stems.count)]
     return set(project.nodes).difference(main) if len(main) > 1 else set(project.nodes)
 
@@ -165,7 +167,7 @@ def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology)
         with_roles[node.name] = entry._replace(role=node.role) if "role" in node.guessed else entry
         with_clients[node.name] = with_roles[node.name]._replace(clients=node.clients)
         with_ports[node.name] = with_clients[node.name]._replace(port=port)
-    for entries in (with_roles, with_clients, with_ports):
+    for entries in (with_roles, with_clients, with_ports):  # each says more; take the first that is enough, or the last
         inferred = infer_topology(replace(project, selected=entries), declared)
         if _connections(inferred) == _connections(topology) and not any(node.connection_guessed for node in inferred):
             break
@@ -219,7 +221,7 @@ def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence
     best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
     port, usual_port = layout.best_port(best), layout.software(best).port
     serving = [role for role in roles if ranks[role] == ranks[best] and layout.best_port(role) == port]
-    is_well_known = usual_port in declared if declared else usual_port == port
+    is_well_known = (usual_port in declared) if declared else (usual_port == port)
     outranks_others = all(layout.tier(role) < layout.tier(best) for role in roles if role != best)
     others = [project.services[name] for name in nodes if project.roles[name] not in serving]
     may_be_application = any(each.build and each.published and not identify(each).name for each in others)
@@ -241,7 +243,9 @@ def _client_port(own: Ports, siblings: Sequence[Ports], declared: Sequence[int])
     if listed := [port for port in declared if port in own.listed]:
         return listed[0], True
     counterpart = None if declared[0] in own.configured else _counterpart(declared[0], own, siblings)
-    return (declared[0], True) if counterpart is None else (counterpart, counterpart in declared)
+    if counterpart is None:
+        return declared[0], True
+    return counterpart, counterpart in declared
 
 
 def _counterpart(port: int, own: Ports, siblings: Sequence[Ports]) -> int | None:

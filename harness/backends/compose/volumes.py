@@ -97,7 +97,7 @@ class Volumes:
         for name, volume in binds:
             outer = [root for root in self._roots if volume.source.startswith(f"{root.source}/")]
             if outer and volume.source not in separate:
-                self._outer[_key(name, volume)] = outer[-1]
+                self._outer[_key(name, volume)] = outer[-1]  # the innermost of those that contain it
             elif not volume.read_only and not os.path.isfile(volume.source):
                 self._roots.append(volume)
 
@@ -149,6 +149,7 @@ class Volumes:
                 continue
             for inner in self._roots:
                 target = _rebase(inner, outer, outer.target)
+                # The service does not see that place if one of its other mounts covers it.
                 deeper = [each for each in (*self._declared[name], *extra) if len(each.target) > len(outer.target)]
                 is_hidden = any(Path(target).is_relative_to(each.target) for each in deeper)
                 if inner.source.startswith(f"{outer.source}/") and os.path.isdir(inner.source) and not is_hidden:
@@ -208,7 +209,8 @@ class Volumes:
 
     def copied_directories(self, name: str) -> list[str]:
         """Returns the host directories of which a service gets a copy."""
-        return [v.source for v in self._declared[name] if self._copies_directory(v) and self._needs_volume(v)]
+        directories = filter(self._copies_directory, self._declared[name])
+        return [volume.source for volume in directories if self._needs_volume(volume)]
 
     def _copies_directory(self, volume: Volume) -> bool:
         return volume.kind == "bind" and os.path.isdir(volume.source) and volume.target != self._data_directory
@@ -221,6 +223,7 @@ class Volumes:
         return os.path.isfile(volume.source) and volume.copied and has_writable_root and not is_nested
 
     def _needs_volume(self, volume: Volume) -> bool:
+        """Returns True if the run replaces a mount by a fresh volume."""
         if volume.kind != "bind":
             return volume.kind == "volume"
         is_copied = not os.path.exists(volume.source) or (os.path.isdir(volume.source) and volume.copied)
@@ -233,7 +236,7 @@ def _key(service: str, volume: Volume) -> str:
 
 
 def _rebase(inner: Volume, outer: Volume, directory: str) -> str:
-    """Returns the path of one bind mount's source, if the source of the outer one is at `directory`."""
+    """Returns where the source of `inner` is, given that the source of `outer`, which contains it, is `directory`."""
     return os.path.join(directory, os.path.relpath(inner.source, outer.source))
 
 

@@ -25,6 +25,7 @@ class DockerBackend(Backend):
         return dict.fromkeys(DISK_CAPABILITIES, fuse_check.MISSING) if fuse_check.is_missing() else {}
 
     def uses_faulty_disks(self, needed: Collection[str], optional: Collection[str]) -> bool:
+        """On Docker, a run gets faulty disks even if it only may use them."""
         return super().uses_faulty_disks({*needed, *optional}, ())
 
     async def create(self, spec: ClusterSpec) -> Cluster:

@@ -64,11 +64,12 @@ def clean(*, force: bool = False, images: bool = False) -> Cleanup:
             return Cleanup(errors=[str(error)])
         return Cleanup(warnings=[f"Only local clusters were searched for leftovers. {error}"])
     with closing(client):
-        removed = vars(remove(client, (lambda labels: True) if force else _abandoned))
-        removed["images"] = _remove_old_images(client) if images else []
+        result = remove(client, (lambda labels: True) if force else _abandoned)
+        by_kind = {"container": result.containers, "network": result.networks, "volume": result.volumes}
+        by_kind["image"] = _remove_old_images(client) if images else []
         return Cleanup(
-            [f"{plural(len(names), kind[:-1])}: {', '.join(names)}" for kind, names in removed.items() if names],
-            [] if force else _in_use(client),
+            removed=[f"{plural(len(names), kind)}: {', '.join(names)}" for kind, names in by_kind.items() if names],
+            in_use=[] if force else _in_use(client),
         )
 
 
@@ -112,14 +113,15 @@ def remove(client: docker.DockerClient, matches: LabelFilter, *, run: str | None
 
 
 def _sweep(client: docker.DockerClient, matches: LabelFilter, filters: dict[str, Any], cleaned: CleanupResult) -> bool:
-    """Removes containers, then networks and volumes. Returns True if any were found."""
+    """Removes containers, then networks and volumes, and adds them to `cleaned`. Returns True if any were found."""
     api = client.api
     containers = _select(api.containers(all=True, filters=filters), matches)
     remove_container = partial(_remove_container, client)
-    in_turn = [each for each in containers if _is_connected(each)] if containers and _may_deadlock(client) else []
-    for container in in_turn:
+    one_by_one = [each for each in containers if _is_connected(each)] if containers and _may_deadlock(client) else []
+    for container in one_by_one:
         cleaned.containers += _remove_all([container], "Names", remove_container)
-    cleaned.containers += _remove_all([each for each in containers if each not in in_turn], "Names", remove_container)
+    in_parallel = [each for each in containers if each not in one_by_one]
+    cleaned.containers += _remove_all(in_parallel, "Names", remove_container)
     networks = _select(api.networks(filters=filters), matches)
     cleaned.networks += _remove_all(networks, "Id", api.remove_network)
     volumes = _select(api.volumes(filters=filters)["Volumes"] or [], matches)
@@ -146,7 +148,7 @@ def _select(resources: Iterable[Mapping[str, Any]], matches: LabelFilter) -> lis
 
 
 def _remove_all(resources: list[Mapping[str, Any]], key: str, remove_one: Callable[[str], object]) -> list[str]:
-    """Removes resources in parallel and returns their names."""
+    """Removes resources in parallel and returns their names. `key` is the field that `remove_one` needs."""
 
     def remove_it(resource: Mapping[str, Any]) -> str:
         identity = resource[key]

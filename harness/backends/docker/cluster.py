@@ -123,6 +123,7 @@ class DockerCluster(Cluster):
         self._controls: dict[str, SshControl] = {}
         self._routes: dict[Address, Address] = {}
         self._owns_name = False
+        """True once this cluster has created the run's network, so that resources with the run's name are its own."""
 
     @property
     def nodes(self) -> Sequence[Node]:

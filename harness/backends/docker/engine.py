@@ -56,9 +56,9 @@ def _client(engine: EngineAddress) -> docker.DockerClient:
         client.api.trust_env = not engine.url.startswith("unix://")
         return client
     # REQUESTS_CA_BUNDLE would override the engine's CA. That can be disabled only on an existing client, but
-    # version="auto" already sends a request from the constructor.
-    with closing(_ignore_environment(_create_client(_ANY_VERSION, engine, tls), engine)) as first:
-        version = first.api.version(api_version=False)["ApiVersion"]
+    # version="auto" already sends a request from the constructor. So a temporary client asks for the version.
+    with closing(_ignore_environment(_create_client(_ANY_VERSION, engine, tls), engine)) as temporary:
+        version = temporary.api.version(api_version=False)["ApiVersion"]
     return _ignore_environment(_create_client(version, engine, tls), engine)
 
 
@@ -145,9 +145,10 @@ def _unreachable(engine: EngineAddress, error: BaseException) -> str:
     detail = (isinstance(cause, OSError) and cause.strerror) or str(error).rstrip(".")
     if engine.url.startswith("ssh://"):
         detail = "the command ssh " + ("is missing" if isinstance(cause, FileNotFoundError) else "got no response")
-    named = f", which {engine.named_by} names: start the engine, or select another one"
-    usual = ": install Docker Engine, or Podman, and start it"
-    return f"No Docker engine answers at {engine.url} ({detail}){named if engine.named_by else usual}."
+    problem = f"No Docker engine answers at {engine.url} ({detail})"
+    if engine.named_by:
+        return f"{problem}, which {engine.named_by} names: start the engine, or select another one."
+    return f"{problem}: install Docker Engine, or Podman, and start it."
 
 
 def _root_cause(error: BaseException) -> BaseException:

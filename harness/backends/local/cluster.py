@@ -1,4 +1,7 @@
-"""A cluster of processes on this machine."""
+"""A cluster of processes on this machine.
+
+The nodes reach each other through the *relay* (relay/), a proxy process that applies the network faults.
+"""
 
 from __future__ import annotations
 
@@ -48,10 +51,11 @@ _ALWAYS_PRESENT: Final = ("python3-msgpack",)
 """Prerequisites that raftstorm itself depends on. Skipping their check saves 0.2 s."""
 _PROBES: Final = "127.83.0"
 _MEASUREMENTS: Final = "127.83.1"
-"""The source addresses of link measurements. Servers connect from 127.0.0.1, so the relay can tell them apart."""
+"""The prefixes of the source addresses of reachability probes and of link measurements. Servers connect from
+127.0.0.1, so the relay can tell the three apart."""
 
 HOST: Final = "127.0.0.1"
-_FIRST: Final = 10_000
+_FIRST_PORT: Final = 10_000
 _EPHEMERAL: Final = Path("/proc/sys/net/ipv4/ip_local_port_range")
 _DEFAULT_EPHEMERAL: Final = 32_768
 _MAX_ATTEMPTS: Final = 1_000
@@ -158,19 +162,19 @@ class LocalCluster(Cluster):
         try:
             await asyncio.to_thread(_make_folders, list(layouts.values()), source)
         finally:
-            self._relay, ports = await starting
+            self._relay, relay_ports = await starting  # even after an error, so that `down` can end the relay
         controls = await gather_all([self._control(folder, name, layout) for name, layout in layouts.items()])
-        routes = self._routes(layouts, ports)
+        routes = self._routes(layouts, relay_ports)
         self._nodes = tuple(
             Node(
                 name=name,
                 host=HOST,
                 port=layout.client_port,
-                peer_address=f"{HOST}:{ports[layout.peer_port]}",
+                peer_address=f"{HOST}:{relay_ports[layout.peer_port]}",
                 control=control,
                 layout=layout,
                 routes=routes,
-                relay_ports=ports,
+                relay_ports=relay_ports,
             )
             for (name, layout), control in zip(layouts.items(), controls, strict=True)
         )
@@ -265,12 +269,12 @@ class Ports:
         random = SystemRandom()
         end = _first_ephemeral()
         for _ in range(_MAX_ATTEMPTS):
-            bound = _bind(random.randrange(_FIRST, end))
+            bound = _bind(random.randrange(_FIRST_PORT, end))
             if bound is not None:
                 self._bound.append(bound)
                 port: int = bound.getsockname()[1]
                 return port
-        raise CannotRun(f"No port is free on {HOST} between {_FIRST} and {end}.")
+        raise CannotRun(f"No port is free on {HOST} between {_FIRST_PORT} and {end}.")
 
     def close(self) -> None:
         for bound in self._bound:
@@ -294,5 +298,5 @@ def _bind(port: int) -> socket.socket | None:
 
 def _first_ephemeral() -> int:
     with suppress(OSError, ValueError):
-        return max(int(_EPHEMERAL.read_text("ascii").split()[0]), _FIRST + 1_000)
+        return max(int(_EPHEMERAL.read_text("ascii").split()[0]), _FIRST_PORT + 1_000)
     return _DEFAULT_EPHEMERAL

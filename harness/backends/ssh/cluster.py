@@ -1,6 +1,7 @@
 """Deploys nodes to SSH hosts: connects, checks prerequisites, locks each host, installs, and tests connectivity.
 
-Missing prerequisites are reported before any host is changed. Resources are listed in the claim before they exist.
+Missing prerequisites are reported before any host is changed. A host is locked with a *claim* (host_lock.py), a file
+that lists the run's resources before they exist, so that another run can remove them if this one is killed.
 """
 
 from __future__ import annotations
@@ -77,6 +78,7 @@ class _HostState:
     host: Host
     control: SshControl
     base: str = ""
+    """The directory on the host that holds the claim and the run's files."""
     claim: Claim | None = None
     ephemeral_ports: tuple[int, int] = DEFAULT_EPHEMERAL_PORTS
     """The host's ephemeral port range."""
@@ -266,7 +268,7 @@ async def _remove(state: _HostState) -> str | None:
     """Releases a host. Returns an error message if that fails."""
     if state.claim is None:
         return None
-    state.control.tags = {}  # the cleanup itself must not be removed
+    state.control.tags = {}  # the cleanup kills the processes that have the run's tag, so it must not have it itself
     try:
         await uninterruptible(claims.release(state.control, state.base, state.claim.text()))
     except ControlError as error:
@@ -299,7 +301,8 @@ async def _ipv4(host: Host) -> str:
             f"({error.strerror or error}): set 'peer-address' in the inventory to an address that the other "
             "hosts can reach."
         ) from error
-    return str(found[0][4][0])
+    _, _, _, _, socket_address = found[0]
+    return str(socket_address[0])
 
 
 async def _install(state: _HostState, node: Node) -> None:
