@@ -51,6 +51,8 @@ MAX_FAILED_STARTS: Final = 3
 RECENT_RUNS: Final = 30
 """The throughput of older runs is forgotten, so that a number of clusters that did badly gets another try."""
 MEASUREMENT_S: Final = 6.0
+MAX_ADDED_JOBS: Final = 2
+"""So short a measurement may have seen only quiet episodes, and it leaves out the cost of starting clusters."""
 MAIN: Final = "main"
 CHECKING: Final = "checking"
 OVERTIME_S: Final = (5.0, 20.0)
@@ -146,6 +148,7 @@ class RealTrials:
             self._meter = CpuMeter()
         elif self._meter.elapsed_s >= MEASUREMENT_S:
             self._choose_jobs(self._meter.read(), len(phases))
+            self.jobs = min(self.jobs, len(phases) + MAX_ADDED_JOBS)
             self._meter = None
 
     def stop(self, *, abort: bool = False) -> None:

@@ -213,7 +213,8 @@ def test_a_measurement_is_divided_among_the_runs_that_were_going_at_the_time(tmp
 
 def test_the_machine_is_measured_only_while_all_clusters_are_in_their_main_phase(tmp_path, monkeypatch):
     monkeypatch.setattr(real_trials, "MEASUREMENT_S", 0)
-    monkeypatch.setattr(real_trials, "affordable_jobs", lambda *_, **__: 3)
+    monkeypatch.setattr(real_trials, "affordable_jobs", lambda *_, **__: 9)
+    monkeypatch.setattr(Workers, "capacity", 9)
     workers, jobs = Workers(tmp_path), []
     phases = ["cluster up", "cluster up", "main", "main", "main"]
 
