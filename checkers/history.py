@@ -204,8 +204,8 @@ def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:
         events = _decoder.decode_lines(memoryview(data)[:end])
     except (msgspec.MsgspecError, UnicodeDecodeError, RecursionError, struct.error):
         return None
-    lines = data.count(b"\n", 0, end) + 1 if end else 0
-    return events if len(events) == lines and all(event.index == at for at, event in enumerate(events)) else None
+    line_count = data.count(b"\n", 0, end) + 1 if end else 0
+    return events if len(events) == line_count and all(event.index == at for at, event in enumerate(events)) else None
 
 
 def complete_lines(data: bytes) -> tuple[int, bool]:
@@ -257,7 +257,8 @@ def _decode_by_line(data: bytes) -> tuple[list[Event], Sequence[int]]:
             raise HistoryError(number, f"index {event.index} should be {len(events)}")
         events.append(event)
         lines.append(number)
-    return events, lines if lines and lines[-1] != len(lines) else ()
+    has_blank_lines = bool(lines) and lines[-1] != len(lines)
+    return events, (lines if has_blank_lines else ())
 
 
 def _decode_event(number: int, line: bytes) -> Event:
@@ -273,6 +274,7 @@ def _decode_event(number: int, line: bytes) -> Event:
 
 def reject_null_padding(events: Sequence[Event], lines: Sequence[int]) -> None:
     """Rejects a file that fills unused `actual` fields with null, since every cas would appear to have seen null."""
+    # Only a successful event needs `actual`. If no other event among the first 100 has it, there is no padding.
     if all(event.actual is msgspec.UNSET or event.type is EventType.OK for event in islice(events, 100)):
         return
     for event in events:

@@ -54,7 +54,7 @@ def check_every_reading(history: History, check: Check) -> list[Result]:
 
 
 def open_question(history: History) -> str:
-    """Returns what a file leaves open, whether or not a verdict depends on it."""
+    """Returns what a file leaves open, whether or not a verdict depends on it, or "" if nothing is open."""
     if history.doubt:
         return history.doubt
     if history.rival:
@@ -67,7 +67,7 @@ def open_question(history: History) -> str:
 
 
 def implausibility(history: History, verdict: Verdict) -> str:
-    """Returns why a verdict is more likely to come from misreading the file than from the system, if it is."""
+    """Returns why a verdict is more likely to come from misreading the file than from the system, or else ""."""
     if verdict is Verdict.VALID and _lacks_reads(history):
         return "no read succeeded"
     for f, outcomes in count(history.operations).items():
@@ -95,11 +95,11 @@ class _Comparison:
 
     def question(self) -> str:
         """Returns the choice on which the verdict depends, with the option for each answer, or "" if there is none."""
-        needed = [_options_to_check(choice, self._first_verdict) for choice in self._choices]
-        for reading in islice(_nearest_first(needed), MAX_READINGS):
+        ranges = [_options_to_check(choice, self._first_verdict) for choice in self._choices]
+        for reading in islice(_nearest_first(ranges), MAX_READINGS):
             if self._verdict(reading) not in (None, self._first_verdict):
                 return self._ask(reading)
-        if prod(map(len, needed)) <= MAX_READINGS:
+        if prod(map(len, ranges)) <= MAX_READINGS:
             return ""
         option = self._readings.option(*self._entries(self._first))
         subjects = "; ".join(choice.subject for choice in self._choices)
@@ -109,8 +109,8 @@ class _Comparison:
 
     def _ask(self, differing: Reading) -> str:
         """Asks about one choice in which the reading differs. An answer's verdict is stated if nothing else is open."""
-        at = next(at for at, position in enumerate(differing) if position)
-        choice, answers = self._choices[at], []
+        choice = next(choice for choice, taken in zip(self._choices, differing, strict=True) if taken != 0)
+        answers = []
         is_decisive = True  # whether each answer to this choice determines the verdict
         for position, option in enumerate(choice.options):
             # The readings that take this option, with any options of the other choices.
@@ -154,7 +154,7 @@ class _Comparison:
 
 
 def _options_to_check(choice: Choice, first_verdict: Verdict | None) -> list[int]:
-    """Returns the positions of a choice's options. If the first reading is valid, so are the lenient options."""
+    """Returns the positions of a choice's options, without the lenient ones if the first reading is valid."""
     if first_verdict is not Verdict.VALID:
         return list(range(len(choice.options)))
     return [at for at, option in enumerate(choice.options) if at == 0 or not option.lenient]
@@ -165,7 +165,9 @@ def _with_option(reading: Reading, choice: int, option: int) -> Reading:
 
 
 def _nearest_first(ranges: Sequence[Sequence[int]]) -> Iterator[Reading]:
-    """Yields the first reading, then those that differ from it in one choice, and then the rest."""
+    """Yields the first reading, then those that differ from it in one choice, and then the rest.
+
+    `ranges` has, for each choice, the positions of the options to combine."""
     first = tuple(options[0] for options in ranges)
     near = [first]
     for choice, options in enumerate(ranges):

@@ -61,7 +61,7 @@ def check_empty_results(history: History, initial: Any, check: Check, *, redeliv
     lists, unexplained = [], []
     for op in removals:
         if not _returns_non_element(op, added) or mapping.meaning(role, spelling(_result(op)), op.f):
-            continue
+            continue  # the result is an element or null, or --map has explained it
         if meaning := _evident_meaning(op):
             rewritten.append(_with_meaning(op, meaning))
         elif op.outcome is _OK and isinstance(op.value, list):
@@ -72,7 +72,8 @@ def check_empty_results(history: History, initial: Any, check: Check, *, redeliv
 
     questions = list(_markers(unexplained, added, role))
     for question in _failures(removals, mapping, role):
-        if redelivers and question.role != "type":  # it is no anomaly if an element stays hidden for a while
+        says_queue_is_empty = question.role != "type"  # that role stands for a failure without a reason
+        if redelivers and says_queue_is_empty:  # it is no anomaly if an element stays hidden for a while
             rewritten += [_with_meaning(op, "absent") for op in question.operations]
         else:
             questions.append(question)
@@ -97,7 +98,7 @@ def _with_meaning(op: Operation, meaning: str) -> Event:
 
 
 def _evident_meaning(op: Operation) -> str | None:
-    """Returns the meaning of a result that is a word, such as "empty" or "timeout"."""
+    """Returns the meaning of a result that is a word, such as "empty" or "timeout", or None if it has none."""
     if op.outcome is _INFO:  # Jepsen's clients put the reason into the value
         return "info" if isinstance(_result(op), str) else None
     if not isinstance(op.value, list) and says_empty(op.value):
@@ -194,5 +195,6 @@ def _option(history: History, question: _Question, meaning: str) -> str:
     entry = f"{question.operations[0].f}:{question.role}.{name}={as_pattern(question.text)}"
     if history.readings:
         return history.readings.option(entry)
+    # A field that already has its standard name needs no entry.
     given = {ours: theirs for ours, theirs in history.mapping.items() if theirs != [ours]}
     return FieldMap.parse(given).option(entry)

@@ -29,6 +29,7 @@ from raftstorm.checkers.history import PENDING, Operation
 BUCKETS_MS: Final = (1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000, 10_000, 20_000, 50_000, 100_000)
 """Upper ends of the histogram's buckets; there is one more for larger values."""
 _BEGINNING: Final = -1
+"""The event index at which the initial value counts as settled."""
 
 
 class StaleRead(NamedTuple):
@@ -73,17 +74,17 @@ def reported_indexes(operations: Iterable[Operation]) -> ReportedIndexes:
 
 
 def stale_reads(reads_from: ReadsFrom, known: ReportedIndexes, budget: Budget) -> list[StaleRead]:
-    """Returns the reads that were stale, key by key."""
+    """Returns the reads that were stale, key by key. `known` has the log indexes that responses reported."""
     keys: dict[str | None, list[int]] = {}
-    for number, step in enumerate(reads_from.steps):
-        keys.setdefault(step.key, []).append(number)
+    for position, step in enumerate(reads_from.steps):
+        keys.setdefault(step.key, []).append(position)
     settled = _settled(reads_from)
     found: list[StaleRead] = []
-    for numbers in keys.values():
+    for positions in keys.values():
         budget.spend()
-        writes = [number for number in numbers if reads_from.steps[number].writes is not None and number in settled]
-        reads = [number for number in numbers if not is_write(reads_from.steps[number]) and number in reads_from.source]
-        indexes = _indexes(reads_from, writes, numbers)
+        writes = [at for at in positions if reads_from.steps[at].writes is not None and at in settled]
+        reads = [at for at in positions if not is_write(reads_from.steps[at]) and at in reads_from.source]
+        indexes = _indexes(reads_from, writes, positions)
         if indexes is None or _reuses_index(reads_from, indexes, known):
             found += _by_time(reads_from, writes, reads, settled)
         else:
@@ -99,14 +100,14 @@ def _reuses_index(reads_from: ReadsFrom, indexes: dict[int, int], reported: Repo
 def _settled(reads_from: ReadsFrom) -> dict[int, tuple[int, int]]:
     """Returns the event index and time by which each write had taken effect, if that is known."""
     settled: dict[int, tuple[int, int]] = {}
-    for number, step in enumerate(reads_from.steps):
+    for position, step in enumerate(reads_from.steps):
         completion = step.operation.completion
         if step.operation.outcome is not EventType.OK or completion is None:
             continue
         moment = (completion.index, completion.time)
         if step.writes is not None:
-            settled[number] = min(moment, settled.get(number, moment))
-        source = reads_from.source.get(number, INITIAL)
+            settled[position] = min(moment, settled.get(position, moment))
+        source = reads_from.source.get(position, INITIAL)
         if source != INITIAL:
             settled[source] = min(moment, settled.get(source, moment))
     return settled
@@ -117,48 +118,52 @@ def _by_time(
 ) -> Iterator[StaleRead]:
     """Yields the stale reads of one key. For each read, in order, it counts the writes that were invoked after the
     read's source settled, and that settled before the read was invoked."""
-    invoked = [reads_from.steps[number].operation.invoked for number in writes]
-    soonest = list(accumulate(((settled[number], number) for number in reversed(writes)), min))[::-1]
-    """For each write, the first to be settled among it and those invoked after it."""
-    settlements = sorted((settled[number][0], reads_from.steps[number].operation.invoked) for number in writes)
+    invoked = [reads_from.steps[position].operation.invoked for position in writes]
+    # For each write, the first to settle among it and those invoked after it, with that one's entry in `settled`.
+    first_to_settle = list(accumulate(((settled[write], write) for write in reversed(writes)), min))[::-1]
+    # Each write as the pair of the events at which it settled and at which it was invoked, in the order of settling.
+    settlements = sorted((settled[write][0], reads_from.steps[write].operation.invoked) for write in writes)
     unsettled: list[int] = []  # the sorted invocations of the writes that have begun but not settled
-    begun = ended = 0
+    invoked_count = settled_count = 0  # of the writes, when the current read is invoked
     for read in reads:
-        now, source = reads_from.steps[read].operation.invoked, reads_from.source[read]
-        since = _BEGINNING if source == INITIAL else settled[source][0]
-        while begun < len(writes) and invoked[begun] < now:
-            insort(unsettled, invoked[begun])
-            begun += 1
-        while ended < len(settlements) and settlements[ended][0] < now:
-            unsettled.remove(settlements[ended][1])
-            ended += 1
-        first_later = bisect_right(invoked, since)
-        later_unsettled = len(unsettled) - bisect_right(unsettled, since)
-        versions = begun - first_later - later_unsettled
+        read_invoked, source = reads_from.steps[read].operation.invoked, reads_from.source[read]
+        source_settled = _BEGINNING if source == INITIAL else settled[source][0]
+        while invoked_count < len(writes) and invoked[invoked_count] < read_invoked:
+            insort(unsettled, invoked[invoked_count])
+            invoked_count += 1
+        while settled_count < len(settlements) and settlements[settled_count][0] < read_invoked:
+            unsettled.remove(settlements[settled_count][1])
+            settled_count += 1
+        # The writes from `first_later` on follow the source. Those that are still unsettled do not count.
+        first_later = bisect_right(invoked, source_settled)
+        later_unsettled = len(unsettled) - bisect_right(unsettled, source_settled)
+        versions = invoked_count - first_later - later_unsettled
         if versions > 0:
-            (_, time), by = soonest[first_later]
-            yield StaleRead(read, source, by, versions, reads_from.steps[read].operation.invoke.time - time)
+            (_, replaced_ns), by = first_to_settle[first_later]
+            yield StaleRead(read, source, by, versions, reads_from.steps[read].operation.invoke.time - replaced_ns)
 
 
-def _indexes(reads_from: ReadsFrom, writes: Sequence[int], numbers: Sequence[int]) -> dict[int, int] | None:
-    """Returns each write's log index (an upper bound for indeterminate ones), or None if any is missing."""
+def _indexes(reads_from: ReadsFrom, writes: Sequence[int], positions: Sequence[int]) -> dict[int, int] | None:
+    """Returns each write's log index (an upper bound for indeterminate ones), or None if any is missing.
+
+    `positions` are all steps of one key, and `writes` its settled writes."""
     found: dict[int, int] = {}
-    for number in numbers:
-        step = reads_from.steps[number]
+    for position in positions:
+        step = reads_from.steps[position]
         completion = step.operation.completion
         if step.operation.outcome is not EventType.OK:
             continue
         if completion is None or completion.log_index is None:
             return None
         if step.writes is not None:
-            found[number] = completion.log_index
-    for number in numbers:  # an indeterminate write gets the lowest index at which it was read
-        source, completion = reads_from.source.get(number, INITIAL), reads_from.steps[number].operation.completion
+            found[position] = completion.log_index
+    for position in positions:  # an indeterminate write gets the lowest index at which it was read
+        source, completion = reads_from.source.get(position, INITIAL), reads_from.steps[position].operation.completion
         if source != INITIAL and reads_from.steps[source].operation.returned == PENDING:
             if completion is None or completion.log_index is None:
                 return None
             found[source] = min(completion.log_index, found.get(source, completion.log_index))
-    return found if all(number in found for number in writes) else None
+    return found if all(position in found for position in writes) else None
 
 
 def _by_index(
@@ -176,8 +181,8 @@ def _by_index(
         versions = bisect_right(log_indexes, reported.before(operation.invoked)) - first_later
         if versions > 0:
             index, by = certain[first_later]
-            replaced_at = reported.times[reported.first(index)]
-            yield StaleRead(read, source, by, versions, operation.invoke.time - replaced_at)
+            replaced_ns = reported.times[reported.first(index)]
+            yield StaleRead(read, source, by, versions, operation.invoke.time - replaced_ns)
 
 
 def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) -> dict[str, Any]:
@@ -220,7 +225,7 @@ def _worst(reads_from: ReadsFrom, each: StaleRead) -> dict[str, Any]:
     return {
         "milliseconds": round(each.stale_ns / 1e6, 3),
         "versions": each.versions,
-        "operations": sorted(reads_from.steps[number].operation.invoked for number in involved),
+        "operations": sorted(reads_from.steps[position].operation.invoked for position in involved),
         "text": f"{with_key(read, node=True)}, {each.stale_ns / 1e6:.1f} ms after it was overwritten, with "
         f"{writes} to it in effect; the first of them: {with_key(by)}",
     }

@@ -70,7 +70,8 @@ def _planned_steps(history: History, run: RunOutline) -> Iterator[CoverageNote]:
         reason = step.skipped or "no reason was recorded"
         progress = _describe_final_reads(history, run) if step.name == FINAL_READS else ""
         if progress:
-            yield Gap("skipped-steps", f"The final reads did not finish ({reason}): {progress}.", step.harmless, 1)
+            text = f"The final reads did not finish ({reason}): {progress}."
+            yield Gap("skipped-steps", text, step.harmless, count=1)
         else:
             skipped[reason, step.harmless].append(step.name)
     for (reason, harmless), names in skipped.items():
@@ -170,15 +171,15 @@ def _unrecovered_nodes(
     restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
     occasion = "the final restart" if restarted else "healing"
     for node, operations in served.items():
-        last = [op for op in operations if op.invoke.time >= run.final_reads_ns]
-        if not last or any(is_served(op) or _error_code(op) == NOT_LEADER for op in last):
+        final_reads = [op for op in operations if op.invoke.time >= run.final_reads_ns]
+        if not final_reads or any(is_served(op) or _error_code(op) == NOT_LEADER for op in final_reads):
             continue
         silence = track_silences(recording, run).current().get(node)
         if silence is None:
-            reads = "its only read" if len(last) == 1 else f"all {len(last):,} reads"
+            reads = "its only read" if len(final_reads) == 1 else f"all {len(final_reads):,} reads"
             is_available = node not in last_polls or is_up(last_polls[node])
             advice = "" if is_available else " It was still unavailable at the end: see its log."
-            text = f"{node} failed {reads} after {occasion} ({_commonest_error(last)}).{advice}"
+            text = f"{node} failed {reads} after {occasion} ({_commonest_error(final_reads)}).{advice}"
             yield Gap("unrecovered-node", text, harmless=is_available, count=1)
         elif run.recovery is None or silence.length_s < run.recovery.limit_s:
             text = (
@@ -188,15 +189,17 @@ def _unrecovered_nodes(
             yield Gap("unrecovered-node", text, harmless=False, count=1)
 
 
-def _was_reached(operations: Sequence[Operation], running: bool) -> bool:
-    """Returns True if a node that served none of its `operations` was reachable, as far as they show."""
+def _was_reached(operations: Sequence[Operation], is_running: bool) -> bool:
+    """Returns True if a node that served none of its `operations` was reachable, as far as they show.
+
+    `is_running` says whether a status poll found it up. Such a node counts as reachable if it got no request at all."""
     if any(_error_code(op) == NOT_LEADER for op in operations):
         return True
     # A published port accepts connections even if nothing listens behind it, so only a definite error is an answer.
     # Every unsuccessful read is recorded as FAIL, so only writes show whether an error was definite.
     requests = [*filter(is_write, operations)] or operations
     has_answer = any(op.outcome is EventType.FAIL and _error_code(op) not in NOT_CONNECTED for op in requests)
-    return running and (has_answer or not operations)
+    return is_running and (has_answer or not operations)
 
 
 def _error_code(op: Operation) -> str:
@@ -226,7 +229,8 @@ def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[CoverageN
     if not had_faults:
         return
     changed = [name for name, group in groups.items() if _changed_leader(group, run)]
-    unchanged = [name for name in used or groups if groups[name].leaderships and name not in changed]
+    relevant = used or list(groups)  # all groups count if no key could be placed
+    unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
     if changed:
         yield f"Faults caused a change of leader in {_listed(changed)}."
     if unchanged:
@@ -278,12 +282,12 @@ def _listed(groups: Sequence[str]) -> str:
 def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[CoverageNote]:
     """Reports a long time without a successful write. If it was unintended and took most of the run, it is fatal."""
     begin, end = run.main
-    gap = longest_gap([op for op in operations if op.invoke.time <= end and is_write(op)])
-    length_s, main_s = (min(gap.end, end) - gap.begin) / NS, (end - begin) / NS
+    outage = longest_gap([op for op in operations if op.invoke.time <= end and is_write(op)])
+    length_s, main_s = (min(outage.end, end) - outage.begin) / NS, (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):
         return
     intended = run.simulated or (run.chosen_faults and not run.overloaded)
     fatal = not intended and length_s >= max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s)
-    text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {gap.begin / NS:.1f} s"
+    text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {outage.begin / NS:.1f} s"
     remedy = "Repeat it on an idle machine." if run.overloaded else "Raise --time-limit and --nemesis-interval."
     yield Gap("outage", f"{text}, so the run tested little. {remedy}" if fatal else f"{text}.", harmless=not fatal)

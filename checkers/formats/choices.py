@@ -6,7 +6,8 @@ applied. A choice that the user's own entries settle is not raised.
 
 A field's *role* is what it holds, such as `status` or `error` (field_map.py). The *flag* is the field with the role
 `success`. This module covers the fields that have a role, and unused_fields.py the others. A variable `text` is a value
-in its normalized spelling, and `f` is the name of an operation.
+in its normalized spelling, or "" for a missing one, and `f` is the name of an operation. A value's possible *meanings*
+are keys of `_MEANINGS`, with the likeliest first.
 
 The lists that `Columns` (map_hints.py) provides have one entry per operation: `kinds` holds their names, and
 `informative` marks the *reads with results*, which returned something that was written. Such a read evidently
@@ -80,7 +81,7 @@ class _FlagUse:
     has_cas: bool
 
     @property
-    def marks_failures(self) -> bool:
+    def varies_on_unconditional_updates(self) -> bool:
         """True if the flag varies on an update that can only succeed or fail."""
         return any(f in self.true_on and f not in (*RETURNING, *CONDITIONAL) for f, _ in self.unclear)
 
@@ -92,6 +93,15 @@ class _FlagUse:
         # On other operations, a few false flags may be real failures. Many are the default of a field that is unused.
         others = sum(number for (f, text), number in self.unclear.items() if text and f not in CONDITIONAL)
         return bool(self.with_results) or others == 0 or others >= MIN_EVIDENCE
+
+    def is_unset(self, text: str) -> bool:
+        """Returns True for a missing flag in a file that writes both true and false, so that it means neither."""
+        return not text and not self.omits_false
+
+    def shows_failed_update(self, f: str, text: str) -> bool:
+        """Returns True if a flag that is not true shows that an update named f did not succeed."""
+        flag_applies = f in self.true_on or f in CONDITIONAL
+        return f not in RETURNING and flag_applies and not self.is_unset(text)
 
 
 class Choices(Columns):
@@ -135,8 +145,8 @@ class Choices(Columns):
         for meaning in meanings:
             entry = f"{prefix}{role}.{spelled.get(meaning, meaning)}={as_pattern(text)}"
             # A read without a result proves nothing, whether it failed or its outcome is unknown.
-            is_like_first = f in RETURNING and {meaning, meanings[0]} <= {"fail", "info"}
-            options.append(Option((entry,), _MEANINGS[meaning], lenient=meaning == "info" or is_like_first))
+            is_equivalent_to_first = f in RETURNING and {meaning, meanings[0]} <= {"fail", "info"}
+            options.append(Option((entry,), _MEANINGS[meaning], lenient=meaning == "info" or is_equivalent_to_first))
         name = self.mapping.fields[role]
         value = f"{name!r} = {text}" if text else f"a missing {name!r}"
         return Choice(f"what {value} means{f' for a {f}' if f else ''}", options)
@@ -147,7 +157,9 @@ class Choices(Columns):
 
     @cached_property
     def _may_be_absent(self) -> bool:
-        """False if some successful read returned nothing, which shows how the file records a missing key."""
+        """True if a read's status, flag or error may stand for a missing key.
+
+        It cannot if some successful read returned nothing, because that is then how the file records a missing key."""
         empty = (f in RETURNING and not result for f, result in zip(self.kinds, self.results, strict=True))
         return self._builtin and not any(compress(self._succeeded, empty))
 
@@ -162,14 +174,15 @@ class Choices(Columns):
             if not successes.issuperset(texts):
                 mask = [is_ok and text in successes for is_ok, text in zip(mask, texts, strict=True)]
         if "success" in self.mapping.fields:
-            pairs = {*zip(self.kinds, self.texts(self.mapping.fields["success"]), strict=True)}
-            true_pairs = {(f, text) for f, text in pairs if self._stated("success", text) == "true"}
-            # The flag shows a failure only on an unconditional operation on which it is sometimes true.
-            flagged = {f for f, _ in true_pairs if f not in CONDITIONAL}
-            failures = {(f, text) for f, text in pairs - true_pairs if f in flagged}
-            rows = zip(mask, self.kinds, self.texts(self.mapping.fields["success"]), strict=True)
-            mask = [is_ok and (f, text) not in failures for is_ok, f, text in rows]
+            mask = [is_ok and not failed for is_ok, failed in zip(mask, self._failed_by_flag(), strict=True)]
         return mask
+
+    def _failed_by_flag(self) -> list[bool]:
+        """Marks the unconditional operations whose flag is not true, although it is on others of the same name."""
+        pairs = [*zip(self.kinds, self.texts(self.mapping.fields["success"]), strict=True)]
+        true_pairs = {(f, text) for f, text in {*pairs} if self._stated("success", text) == "true"}
+        flagged_kinds = {f for f, _ in true_pairs if f not in CONDITIONAL}
+        return [f in flagged_kinds and (f, text) not in true_pairs for f, text in pairs]
 
     def _is_success(self, role: str, text: str) -> bool:
         if role == "error" and FLAGS.get(text) == "true":  # `error: true` is a failure, unless the user says otherwise
@@ -188,34 +201,39 @@ class Choices(Columns):
 
     def _statuses(self) -> Iterator[Choice]:
         """Yields a choice for each status that we do not know, and for each failure that may mean a missing key."""
-        texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("status", "error"))
+        texts = self.texts(self.mapping.fields["status"])
         distinct = {*texts} - {""}
         on_results, on_updates = {*compress(texts, self.informative)}, {*compress(texts, self.is_update)}
         if self._home_made and self._may_be_absent:
-            only_on_empty_reads = distinct - on_updates - on_results
-            for text in sorted(only_on_empty_reads & {"fail", "failed", "error"}):
-                has_error_texts = all(error for status, error in zip(texts, errors, strict=True) if status == text)
-                if self._is_open("status", text) and not has_error_texts:
-                    yield self._choice("status", text, [OUTCOMES[text], "absent"])
+            yield from self._failures_of_empty_reads(distinct - on_updates - on_results)
         unknown = sorted(text for text in distinct if self._stated("status", text) is None)
         if self._has_type:  # a status that we do not know matters only if it may contradict the type ok
             is_ok = (self._stated("type", each) == "ok" for each in self.texts(self.mapping.fields["type"]))
-            doubted = {text for text in {*compress(texts, is_ok)} if not _HTTP_SUCCESS.fullmatch(text)}
-            yield from (self._choice("status", text, ["null"]) for text in unknown if text not in doubted)
-            unknown = [text for text in unknown if text in doubted]
+            may_contradict = {text for text in {*compress(texts, is_ok)} if not _HTTP_SUCCESS.fullmatch(text)}
+            yield from (self._choice("status", text, ["null"]) for text in unknown if text not in may_contradict)
+            unknown = [text for text in unknown if text in may_contradict]
         if len(unknown) <= MAX_OUTCOMES:
             for text in unknown:
                 if meanings := self._status_meanings(text, distinct, on_results, on_updates):
                     yield self._choice("status", text, meanings)
 
+    def _failures_of_empty_reads(self, statuses: set[str]) -> Iterator[Choice]:
+        """Yields whether a failure means a missing key, given the `statuses` that only reads without results have."""
+        texts, errors = (self.texts(self.mapping.fields.get(role)) for role in ("status", "error"))
+        for text in sorted(statuses & {"fail", "failed", "error"}):
+            has_error_texts = all(error for status, error in zip(texts, errors, strict=True) if status == text)
+            if self._is_open("status", text) and not has_error_texts:
+                yield self._choice("status", text, [OUTCOMES[text], "absent"])
+
     def _status_meanings(self, text: str, distinct: set[str], on_results: set[str], on_updates: set[str]) -> list[str]:
-        """Returns what a status that we do not know may mean, with the likeliest meaning first.
+        """Returns what a status that we do not know may mean, or an empty list if the user must say.
 
         The sets hold all statuses of the file, those of reads with results, and those of updates."""
         likely = likely_meaning(text)
         is_success_unclear = self._has_few_results and not any(self._is_success("status", each) for each in distinct)
         looks_false = FLAGS.get(text.strip("0")) == "false"  # a word such as "no", but not 0, which often means success
-        if likely == "ok" or (likely is None and on_results == {text} and not looks_false):
+        is_on_all_results = likely is None and on_results == {text} and not looks_false
+        if likely == "ok" or is_on_all_results:
             return ["ok", "fail", "info"] if is_success_unclear and len(distinct) > 1 else ["ok"]
         if likely == "info":
             return ["info"]
@@ -234,25 +252,27 @@ class Choices(Columns):
         """Yields the choices about flags that are not true.
 
         Such a flag may mean refused, timed out or not found, or be a default value that means nothing."""
-        use, failures = self._flag_use(), set()
+        use, failure_texts = self._flag_use(), set()
         for f, text in use.unclear:
             is_mapped = text in self._given.values.get(f"{f}:success", ())
             is_unrecognized = bool(text) and not self._stated("success", text)
             if is_mapped or is_unrecognized:
                 continue
+            if use.shows_failed_update(f, text):
+                failure_texts.add(text)
+                continue
             meanings = self._flag_meanings(use, f, text)
-            if meanings is None:
-                failures.add(text)
-            elif meanings and (meanings != ["fail"] or not text):  # a false flag means "fail" without any entry
+            is_default = bool(text) and meanings == ["fail"]  # a false flag means "fail" without any entry
+            if meanings and not is_default:
                 yield self._choice("success", text, meanings, f)
-        yield from self._failure_flags(use, failures)
+        yield from self._failure_flags(use, failure_texts)
 
-    def _failure_flags(self, use: _FlagUse, failures: set[str]) -> Iterator[Choice]:
+    def _failure_flags(self, use: _FlagUse, texts: set[str]) -> Iterator[Choice]:
         """Yields whether the flags that mark failed updates mean a definite failure, or possibly a timeout."""
         # A failure is definite if another field would record a timeout, or if the flag is the system's response.
         has_errors = any(self.texts(self.mapping.fields.get("error")))
         is_definite = self._has_status or has_errors or use.is_response or "unknown" in self.mapping.fields
-        for text in sorted(failures):
+        for text in sorted(texts):
             fails_by_default = bool(text) and (is_definite or "success" in self._given.fields)
             if self._is_open("success", text) and not fails_by_default:
                 yield self._choice("success", text, ["fail"] if is_definite else ["fail", "info"])
@@ -275,42 +295,46 @@ class Choices(Columns):
             has_cas="cas" in self.counts,
         )
 
-    def _flag_meanings(self, use: _FlagUse, f: str, text: str) -> list[str] | None:
-        """Returns what a flag that is not true may mean on operations named f, or None if it marks failed updates."""
-        number = use.unclear[f, text]
-        if not text and not use.omits_false:  # the file writes both true and false, so this is neither
+    def _flag_meanings(self, use: _FlagUse, f: str, text: str) -> list[str]:
+        """Returns what a flag that is not true may mean on operations named f, or an empty list if nothing is open."""
+        if use.is_unset(text):
             return ["null", "info"] if f in use.true_on and self._is_open("success", text) else []
         if f in RETURNING:
             return self._read_flag_meanings(use, f, text)
-        if f in use.true_on or f in CONDITIONAL:
-            return None
-        # That all operations of a kind failed is plausible only if they are few.
-        return ["null"] if use.is_response or number >= MIN_EVIDENCE else ["null", "fail", "info"]
+        # The flag is never true on these updates. That all of them failed is plausible only if they are few.
+        return ["null"] if use.is_response or use.unclear[f, text] >= MIN_EVIDENCE else ["null", "fail", "info"]
 
     def _read_flag_meanings(self, use: _FlagUse, f: str, text: str) -> list[str]:
-        if f not in use.true_on:
+        """Returns what a flag that is not true may mean on reads named f."""
+        if f not in use.true_on:  # the flag is never true on such reads, so it may not apply to them
             if use.is_response or not text:
                 return ["null"]
             if (f, text) in use.with_results:
                 return ["null", "info"] if self._has_few_results else ["null"]
-        is_failure = use.marks_failures and use.unclear[f, text] > 1
+        is_failure = use.varies_on_unconditional_updates and use.unclear[f, text] > 1
         return ["fail", "absent"] if self._may_be_absent and not is_failure else ["fail"]
 
     def _errors(self) -> Iterator[Choice]:
         """Yields the choices about error texts. One may mean no error, a definite failure, or a missing key."""
         texts = self.texts(self.mapping.fields["error"])
-        distinct = {text for text in {*texts} if text and self._is_open("error", text)}
-        harmless = {text for text in distinct if self._is_success("error", text)}
-        if distinct and not harmless and "" not in texts:  # every operation has a text, so one of them stands for none
-            harmless |= {text for text, _ in Counter(compress(texts, self.informative)).most_common(1)} & distinct
-        for text in sorted(harmless):  # a choice with one option is applied, and needs no description
-            yield Choice("", [Option((f"error.null={as_pattern(_template(text))}",), "")])
+        no_error = self._texts_for_no_error(texts)
+        for text in sorted(no_error):  # a choice with one option is applied, and so needs no subject or meaning
+            yield Choice(subject="", options=[Option((f"error.null={as_pattern(_template(text))}",), meaning="")])
         kinds_by_pattern: dict[str, set[str]] = {}
         for f, text, key in compress(zip(self.kinds, texts, self.keys, strict=True), map(bool, texts)):
-            if f and text not in harmless and self._is_open("error", text, f):
+            if f and text not in no_error and self._is_open("error", text, f):
                 kinds_by_pattern.setdefault(_template(text, key), set()).add(f)
         for pattern, kinds in kinds_by_pattern.items():
             yield from self._error_choices(pattern, kinds)
+
+    def _texts_for_no_error(self, texts: Sequence[str]) -> set[str]:
+        """Returns the values of the error field that stand for no error, unless the user has given them a meaning."""
+        distinct = {text for text in {*texts} if text and self._is_open("error", text)}
+        no_error = {text for text in distinct if self._is_success("error", text)}
+        if no_error or "" in texts:
+            return no_error
+        # Every operation has a text, so one of them stands for none: the commonest among the reads with results.
+        return {text for text, _ in Counter(compress(texts, self.informative)).most_common(1)} & distinct
 
     def _error_choices(self, pattern: str, kinds: set[str]) -> Iterator[Choice]:
         """Yields the choices about one error, which occurs on the operations named in `kinds`."""
@@ -322,10 +346,11 @@ class Choices(Columns):
         elif likely == "absent" and self._builtin:
             yield from (self._choice("error", pattern, ["absent", "info"], f) for f in reads)
         elif likely is None and not self._has_status and kinds.isdisjoint(("write", "put")) and self._may_be_absent:
+            # An unknown error that no write returns may mean "not found".
             yield from (self._choice("error", pattern, ["info", "absent"], f) for f in reads)
 
     def _placeholders(self) -> Iterator[Choice]:
-        """Yields a choice for each response that nobody wrote, which may stand for a timeout or for a missing key."""
+        """Yields a choice for each placeholder: a response that nobody wrote, and that may stand for an outcome."""
         role = self.result_role
         if role is None or not self.is_register:
             return
@@ -353,7 +378,8 @@ class Choices(Columns):
 
         Returns one example for each of their patterns (see `_template`)."""
         of_updates = compress(self.field(self.mapping.fields.get("output")), self.is_update)
-        found = {*self._unwritten, *of_updates} - self.written - {None, "", 0, True}
+        ordinary = {None, "", 0, True}  # empty responses and booleans; False equals 0
+        found = {*self._unwritten, *of_updates} - self.written - ordinary
         # A list or an object from a read is a placeholder only if the real values are neither.
         has_only_scalars = any(self.informative) and not any(each[:1] in "[{" for each in written)
         objects = self._unwritten if has_only_scalars else ()
@@ -393,15 +419,15 @@ class Choices(Columns):
         starts, ends = row_times(self.table, self.mapping)
         instants = Counter(compress(zip(clients, starts, strict=True), map(eq, starts, ends)))
         # For each client that has several operations at one instant, the start of its previous row.
-        latest: dict[Any, int] = {client: 0 for (client, _), number in instants.items() if number > 1}
+        previous_start: dict[Any, int] = {client: 0 for (client, _), number in instants.items() if number > 1}
         for client, time in zip(clients, starts, strict=True):
-            if client in latest and time is not None:
-                if time < latest[client]:
+            if client in previous_start and time is not None:
+                if time < previous_start[client]:
                     reverse = Option(("ties=reversed",), "later ones come first")
                     forward = Option(("ties=lines",), "they are in the order in which they ran")
                     yield Choice("the order of a client's rows with equal times", [reverse, forward])
                     return
-                latest[client] = time
+                previous_start[client] = time
 
     @cached_property
     def _unwritten(self) -> set[Any]:

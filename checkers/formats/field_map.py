@@ -253,10 +253,10 @@ class FieldMap:
 
     def meaning(self, role: str, text: str, f: str | None = None) -> str | None:
         """Returns the meaning that the entries give to a spelling, on operations named f."""
-        for given in (self.values.get(f"{f}:{role}", {}), self.values.get(role, {})):
-            if text in given:
-                return given[text]
-            for pattern, meaning in given.items():
+        for meanings in (self.values.get(f"{f}:{role}", {}), self.values.get(role, {})):
+            if text in meanings:
+                return meanings[text]
+            for pattern, meaning in meanings.items():
                 # A pattern without any letter or digit, such as a lone *, is a wildcard only if it means ok.
                 if "*" in pattern and (meaning == "ok" or re.search(r"\w", pattern)) and _matches(pattern, text):
                     return meaning
@@ -303,7 +303,8 @@ class FieldMap:
         return None if meaning == "null" else meaning
 
     def _free_column(self, table: Table, role: str) -> list[Any]:
-        """Returns the values of a role without a vocabulary. Those that stand for an outcome or null become None."""
+        """Returns the values of a role without a vocabulary. A value that --map gives a meaning becomes None,
+        except for an error that means fail or info, and any other value that means ok."""
         column = table.joined(self.key_fields) if role == "key" else table.values(self.fields.get(role))
         kept = (None, "fail", "info") if role == "error" else (None, "ok")
         if declared := self.declared(table, role):
@@ -367,7 +368,8 @@ def role_of(name: str) -> str | None:
     parent, _, member = name.rpartition(".")
     if (role := _own_role(name)) or not parent:
         return role
-    role, side = _own_role(member), _own_role(parent.partition(".")[0])
+    role = _own_role(member)
+    side = _own_role(parent.partition(".")[0])  # the role of the outermost parent, such as "input" or "output"
     if role == "value":
         return side if side in ("input", "output") else None
     if role in ("f", "type", "key", "expected", "new"):
@@ -403,17 +405,18 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
     mapping = given.completed(table.columns)
     fields = mapping.fields
     types = {mapping.values.get("type", {}).get(text, text) for text in spellings(table, fields.get("type"))}
-    rows = mapping.has_rows and "invoke" not in types
-    for role in ("time", "index") if rows else ("start", "end", "duration"):
+    has_rows = mapping.has_rows and "invoke" not in types  # a file with invocations has one record per event
+    inapplicable_roles = ("time", "index") if has_rows else ("start", "end", "duration")
+    for role in inapplicable_roles:
         if role in given.fields:
             raise BadOption(
-                f"--map {role} does not apply to a file with one record per {'operation' if rows else 'event'}."
+                f"--map {role} does not apply to a file with one record per {'operation' if has_rows else 'event'}."
             )
         fields.pop(role, None)
     has_read_modes = not spellings(table, fields.get("read")).isdisjoint(READ_MODES)
     if not has_read_modes and "read" not in given.fields and "read" not in given.values:
         fields.pop("read", None)  # other tools use this name for other things
-    _settle_ambiguous_names(table, given, fields, rows=rows)
+    _settle_ambiguous_names(table, given, fields, has_rows=has_rows)
     if "offset" in fields:
         _settle_log_fields(table, given, mapping)
     for role in map(_role_of_scope, given.values):
@@ -426,11 +429,11 @@ def infer_map(table: Table, given: FieldMap) -> FieldMap:
     return mapping
 
 
-def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str], *, rows: bool) -> None:
+def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str], *, has_rows: bool) -> None:
     """Assigns the roles that depend on other fields, by modifying `fields`.
 
     That concerns fields named `type`, `kind` or `result`, and a second field that looks like a status."""
-    if rows and "f" not in fields and "type" in fields.keys() - given.fields.keys():
+    if has_rows and "f" not in fields and "type" in fields.keys() - given.fields.keys():
         fields["f"] = fields.pop("type")
     for name in given.unused(table.columns):
         if _letters(name) == "kind" and not spellings(table, name).isdisjoint(("read", "get", "write", "put", "set")):
@@ -440,7 +443,7 @@ def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str
             codes, words = (spellings(table, each) - {""} for each in (fields.get("status"), name))
             if words and words <= OUTCOMES.keys() and all(map(str.isdecimal, codes)):
                 fields["status"] = name
-        if _letters(name) == "result" and rows and fields.keys().isdisjoint(("type", "status")):
+        if _letters(name) == "result" and has_rows and fields.keys().isdisjoint(("type", "status")):
             # `result` is the status if it holds only outcomes, and another field holds the response.
             others = {role: each for role, each in fields.items() if each != name}
             if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():
@@ -463,8 +466,8 @@ def _match_flag_synonyms(table: Table, mapping: FieldMap) -> None:
     for scope, text in absent_values(table, mapping):
         others = _unmapped_standard_values(table, mapping, scope)
         if synonyms := [each for each in others if text in FLAGS and FLAGS.get(each) == FLAGS[text]]:
-            given = mapping.values[scope]
-            given |= dict.fromkeys(synonyms, given.pop(text))
+            meanings = mapping.values[scope]
+            meanings |= dict.fromkeys(synonyms, meanings.pop(text))
 
 
 def _reject_misspelled_outcomes(table: Table, mapping: FieldMap) -> None:
@@ -494,8 +497,8 @@ def absent_values(table: Table, mapping: FieldMap) -> list[tuple[str, str]]:
     found = {scope: spellings(table, mapping.fields[_role_of_scope(scope)]) for scope in mapping.values}
     return [
         (scope, text)
-        for scope, given in mapping.values.items()
-        for text in sorted(given.keys() - found[scope])
+        for scope, meanings in mapping.values.items()
+        for text in sorted(meanings.keys() - found[scope])
         if "*" not in text or not any(_matches(text, each) for each in found[scope])
     ]
 

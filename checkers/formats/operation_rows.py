@@ -17,9 +17,10 @@ from raftstorm.checkers.operations.timestamp_order import Interval, Timeline, in
 def row_records(
     table: Table, mapping: FieldMap, *, keyed: bool, doubt_order: bool
 ) -> tuple[list[Record], Timeline, str]:
-    """Returns the events in order, their timeline without its endpoints, and a remark. Raises HistoryError.
+    """Returns the events in order, their timeline without its endpoints, and a remark for the user or "".
 
-    `doubt_order` is true if the process field may be unset, so that its value need not name one sequential client."""
+    `doubt_order` is true if the process field may be unset, so that its value need not name one sequential client.
+    Raises HistoryError."""
     rows = to_records(table, mapping)
     arguments = find_arguments(rows, table, mapping)
     starts, ends = row_times(table, mapping)
@@ -57,12 +58,12 @@ def _split_off_invocation(row: Record, argument: Any, start: int, *, keyed: bool
     """Returns a row's invocation, and leaves its completion in the row."""
     is_poll_with_offset = row.f == "poll" and "log_index" in (row.extra or ())  # its value and offset are the result
     if argument is None and row.f not in RETURNING and not is_poll_with_offset:
-        argument = row.value
+        argument = row.value  # an update without a separate input has its argument in `value`
         if has_output:
             row.value = None
     elif argument is None and keyed and isinstance(row.value, list) and len(row.value) == 2:
-        argument = [row.value[0], None]
-    if row.value is None:
+        argument = [row.value[0], None]  # a read that returned [key, result] was invoked with only the key
+    if row.value is None:  # the response becomes the completion's value
         row.value, row.output = row.output, None
     row.error = row.error or None
     # The invocation gets the extra fields, except for a result: the offset of a poll, or the `actual` value of a cas.

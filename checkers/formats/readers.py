@@ -184,7 +184,9 @@ class _Interpretation:
         """Returns the history with the likeliest option of every choice, and with remarks on what was not used."""
         mapping = deepcopy(self._mapping)
         declared = replace(deepcopy(mapping), fields=self._given.fields)  # without the inferred roles of fields
-        absent = [f"{role}.{mapping.values[role][text]}={text}" for role, text in absent_values(self._clients, mapping)]
+        unmatched_entries = [
+            f"{role}.{mapping.values[role][text]}={text}" for role, text in absent_values(self._clients, mapping)
+        ]
         name_choices = name_numbered_operations(self._table, mapping) if self._format == "porcupine-json" else []
         clients = self._prepare(mapping)
         unmapped = [name for name in mapping.unused(clients.columns) if _has_values(clients, name)]
@@ -195,11 +197,12 @@ class _Interpretation:
         history = self._read_likeliest([*name_choices, *field_choices], columns)
         if self._builtin and self._format != CONVERTED:
             history = self._validate(history, mapping, columns, unused)
-        if absent:
-            history = history.with_remark(f"These --map entries match no value: {', '.join(absent)}.")
-        used = FieldMap.parse({**history.mapping, "ignore": []}).names
-        listed = unmapped if self._home_made else unused
-        return history.with_remark(unused_fields_remark(name for name in listed if name not in used))
+        if unmatched_entries:
+            history = history.with_remark(f"These --map entries match no value: {', '.join(unmatched_entries)}.")
+        # A choice may have given an unmapped field a role. One that is merely ignored is still mentioned.
+        with_role = FieldMap.parse({**history.mapping, "ignore": []}).names
+        to_mention = unmapped if self._home_made else unused
+        return history.with_remark(unused_fields_remark(name for name in to_mention if name not in with_role))
 
     def _find_choices(
         self, clients: Table, mapping: FieldMap, declared: FieldMap, unmapped: Sequence[str]
@@ -245,21 +248,23 @@ class _Interpretation:
                 if op.f == "cas" and not isinstance(op.invoke.value, list | tuple):
                     raise HistoryError(history.line_of(op.invoked), "the cas has no 'expected' field")
         reject_unusable_values(history, mapping, unused)
-        return history if any(columns.informative) else self._doubt_results(history, columns, columns.holders(unused))
+        if any(columns.informative):  # some read returned a value that was written
+            return history
+        return self._doubt_results(history, columns, columns.holders(unused))
 
     def _prepare(self, mapping: FieldMap) -> Table:
         """Checks for the required fields, and normalizes `_table` for all readings. Returns the records of clients."""
         table, fields, format = self._table.copy(), mapping.fields, self._format
-        rows = mapping.has_rows or (format in (*ROW_FORMATS, CONVERTED) and "type" not in fields)
-        missing = [role for role in (("f", "start", "end") if rows else ("type",)) if role not in fields]
+        has_rows = mapping.has_rows or (format in (*ROW_FORMATS, CONVERTED) and "type" not in fields)
+        missing = [role for role in (("f", "start", "end") if has_rows else ("type",)) if role not in fields]
         if format == "porcupine-kv" and "key" not in (*fields, *table.columns):
             missing.append("key")
         is_derivable = "duration" in fields and missing in (["start"], ["end"])
         if missing and not is_derivable:
-            raise HistoryError(table.lines[0], f"the {'row' if rows else 'event'} has no {missing[0]!r} field")
-        if rows and self._options.get("order") == "lines":
+            raise HistoryError(table.lines[0], f"the {'row' if has_rows else 'event'} has no {missing[0]!r} field")
+        if has_rows and self._options.get("order") == "lines":
             raise BadOption(f"--order lines does not apply to {format}, where start and end times give the order.")
-        if self._home_made and not rows:
+        if self._home_made and not has_rows:
             name_completions(table, mapping)
         if table.untyped:
             parse_cells(table, mapping, strings=self._builtin and self._options.get("strings"))
@@ -297,12 +302,12 @@ class _Interpretation:
         if self._has_jepsen_names and all(type(op.value) in types and str(op.value).isalnum() for op in reads):
             return history  # plain values in standard fields are unlikely to have been misread
         # The rival reading, in which these reads have no results, must give the same verdict.
-        unread = (msgspec.structs.replace(op.completion, type=EventType.INFO) for op in reads if op.completion)
+        without_results = (msgspec.structs.replace(op.completion, type=EventType.INFO) for op in reads if op.completion)
         advice = (
             f"{why} (line {history.line_of(reads[0].returned)} has {short_repr(reads[0].value)}): pass "
             f"{self._given.option(f'{role}.ok=*')} if the system returned such values; otherwise {WAY_OUT}"
         )
-        return history.annotated(rival=Rival(partial(history.with_events, [*unread]), advice, lenient=True))
+        return history.annotated(rival=Rival(partial(history.with_events, [*without_results]), advice, lenient=True))
 
 
 def _has_values(table: Table, name: str) -> bool:
@@ -342,7 +347,7 @@ def _settle_clock(format: str, records: Sequence[Record], table: Table, mapping:
     kind = next(filter(None, map(clock_kind, table.columns.get(name or "", ()))), None)
     if kind == "time of day":
         return "The times have no date, and are read as less than a day that may include midnight."
-    if kind in (None, "date") or mapping.unit_ns(role):
+    if kind in (None, "date") or mapping.unit_ns(role):  # there are no times, or their unit is known
         return ""
     if kind == "integer" and (unit := epoch_unit(next(filter(clock_kind, table.values(name))))):
         earliest = min(record.time for record in records if record.time is not None)
@@ -353,7 +358,7 @@ def _settle_clock(format: str, records: Sequence[Record], table: Table, mapping:
         return ""  # a file from Jepsen, whose times are nanoseconds
     if any(record.time and record.time >= EVENT_NS for record in records):
         if name == "time" or format in ("porcupine-json", "etcd-report"):
-            return ""
+            return ""  # these are nanoseconds by convention
         shown_as = "nanoseconds, or as seconds if they have fractions"
     else:
         shown_as = "milliseconds"

@@ -10,6 +10,10 @@ needs evidence: a word for a failure, or anomalies that all disappear with that 
 The lists that `Columns` (map_hints.py) provides have one entry per operation. `kinds` holds the operations' names,
 `texts(name)` a field's values as text, and `informative` marks the *reads with results*, which returned something that
 was written. A *lenient* option is tried only if the history is invalid with the choice's first option.
+
+Throughout, `name` is the field under consideration. A `Group` is the operations of one kind that have the same value in
+that field. `sizes` counts each group's operations that seem successful, and `read_back` those whose argument some read
+returned.
 """
 
 from __future__ import annotations
@@ -67,8 +71,8 @@ def _holds_outcomes(texts: set[str]) -> bool:
 
 def _is_response(groups: Collection[Group]) -> bool:
     """Returns True if a field is constant except on updates that can be refused, so that it may be their response."""
-    usual = {group.text for group in groups if group.f not in (*CONDITIONAL, "acquire")}
-    return len(usual) == 1 and any(group.text not in usual for group in groups)
+    on_unconditional = {group.text for group in groups if group.f not in (*CONDITIONAL, "acquire")}
+    return len(on_unconditional) == 1 and any(group.text not in on_unconditional for group in groups)
 
 
 class UnusedFields(Choices):
@@ -83,7 +87,7 @@ class UnusedFields(Choices):
                 if keys:
                     options += self._as_key(name)
                 options += self._as_process(name)
-                options += self._as_outcome(name)
+                options += self._as_failure_mark(name)
             if any(option.likeliest for option in options):
                 # `lenient` is relative to the first option, which is no longer to ignore the field.
                 options.sort(key=lambda option: not option.likeliest)
@@ -117,7 +121,7 @@ class UnusedFields(Choices):
         rows = zip(values, self.arguments, self.results, strict=True)
         return all(spelling(size) == str(len(str(argument or result or ""))) for size, argument, result in rows)
 
-    # The field as the outcome
+    # The field as the outcome: either a complete status, or a mark on only some operations
 
     def _as_status(self, name: str) -> list[Option]:
         """Returns options if all values are words or codes for outcomes, and every read with a result says ok."""
@@ -136,7 +140,7 @@ class UnusedFields(Choices):
             options.append(Option(tuple(cautious), "those values mark unknown outcomes", lenient=True))
         return options
 
-    def _as_outcome(self, name: str) -> Iterator[Option]:
+    def _as_failure_mark(self, name: str) -> Iterator[Option]:
         """Yields an option for each value that may mark failures, and for each that may be the only mark of success."""
         sizes = self._group_sizes(name, self._succeeded)
         texts = sorted({group.text for group in sizes})
@@ -147,10 +151,10 @@ class UnusedFields(Choices):
         if not (doubts_outcomes or self._is_flag_of_updates(name) or _is_response(sizes)):
             return
         returned = set(compress(self.results, self.informative))
-        seen = self._group_sizes(name, (argument in returned for argument in self.arguments))
-        suspects = self._suspects(name, sizes, seen)
+        read_back = self._group_sizes(name, (argument in returned for argument in self.arguments))
+        suspects = self._suspects(name, sizes, read_back)
         for text in texts:
-            failed = [group for group in suspects if group.text == text and _may_have_had_no_effect(group, seen)]
+            failed = [group for group in suspects if group.text == text and _may_have_had_no_effect(group, read_back)]
             if failed and likely_meaning(text) != "info":
                 meaning = f"{text or 'its absence'} marks operations without effect"
                 yield Option(_marks(name, "fail", failed), meaning, lenient=not doubts_outcomes)
@@ -178,12 +182,12 @@ class UnusedFields(Choices):
         is_varying_flag = len(set(texts)) > 1 and set(texts) <= {"", *FLAGS}
         return is_varying_flag and len(set(compress(texts, self.informative))) < 2
 
-    def _suspects(self, name: str, sizes: Counter[Group], seen: Counter[Group]) -> list[Group]:
-        """Returns the groups that may not have succeeded. `seen` counts the updates whose values were read."""
-        successful = self._successful_values(name)
-        # These updates sometimes have a value that no successful read has. That value may be their mark of success,
-        # so on them even a value of successful reads is suspect.
-        kinds_with_own_value = {group.f for group in sizes if group.text not in successful and group.f not in RETURNING}
+    def _suspects(self, name: str, sizes: Counter[Group], read_back: Counter[Group]) -> list[Group]:
+        """Returns the groups that may not have succeeded."""
+        on_results = self._values_on_results(name)
+        # These updates sometimes have a value that no read with a result has. That value may be their mark of success,
+        # so on them even a value in `on_results` is suspect.
+        kinds_with_own_value = {group.f for group in sizes if group.text not in on_results and group.f not in RETURNING}
 
         def is_suspect(group: Group) -> bool:
             if likely_meaning(group.text) in _NOT_OK:
@@ -191,34 +195,36 @@ class UnusedFields(Choices):
             if likely_meaning(group.text) == "ok" and group.text not in FLAGS:
                 return False
             others_of_kind = sum(size for other, size in sizes.items() if other.f == group.f and other != group)
-            if not others_of_kind:
-                return group.text not in successful and self._may_all_have_failed(group, sizes, seen)
-            if group.text not in successful:
+            if not others_of_kind:  # all operations of this kind have the same value
+                return group.text not in on_results and self._may_all_have_failed(group, sizes, read_back)
+            if group.text not in on_results:
                 return True
-            is_usual = seen[group] >= MIN_EVIDENCE and sizes[group] > others_of_kind
-            return group.f in kinds_with_own_value and not is_usual
+            is_evidently_ok = read_back[group] >= MIN_EVIDENCE and sizes[group] > others_of_kind
+            return group.f in kinds_with_own_value and not is_evidently_ok
 
         return sorted(filter(is_suspect, sizes))
 
-    def _may_all_have_failed(self, group: Group, sizes: Counter[Group], seen: Counter[Group]) -> bool:
+    def _may_all_have_failed(self, group: Group, sizes: Counter[Group], read_back: Counter[Group]) -> bool:
         """Returns True if a value that all operations of one kind share may be a failure, rather than their name."""
         on_updates = {each.text for each in sizes if each.f not in RETURNING}
-        if group.f in RETURNING:
+        if group.f in RETURNING:  # all reads may have failed if their value is also one of several on updates
             return len(on_updates) > 1 and group.text in on_updates
         if group.f in CONDITIONAL and group.text in FLAGS and _is_response(sizes):
             return True
         may_be_response = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
-        return may_be_response and not seen[group] and not _names_operation(group)
+        return may_be_response and not read_back[group] and not _names_operation(group)
 
-    def _successful_values(self, name: str) -> set[str]:
-        """Returns the field's values on reads with results. A few reads prove nothing about a flag or a word."""
+    def _values_on_results(self, name: str) -> set[str]:
+        """Returns the field's values on reads with results. For a flag or a word, it returns none if those are few."""
         texts = self.texts(name)
         is_word = all(text in FLAGS or text.isalpha() for text in set(texts))
         return set() if self._has_few_results and is_word else set(compress(texts, self.informative))
 
     @staticmethod
     def _unknown_outcomes(suspects: Sequence[Group], sizes: Counter[Group]) -> Iterable[tuple[Group, ...]]:
-        """Takes each value in turn to mean success, the most common first, and returns the suspects that remain."""
+        """Returns the combinations of suspects whose outcome may be unknown.
+
+        Each leaves out the suspects with one value, which is taken to mean success, starting with the commonest."""
         successes = [group.text for group, _ in sizes.most_common() if likely_meaning(group.text) not in _NOT_OK]
         if len({group.text for group in sizes}) == 1 or not successes:
             return [tuple(suspects)] if suspects else []
@@ -238,24 +244,27 @@ class UnusedFields(Choices):
         if not self._splits_keys(name, split_keys):
             return []
         starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(texts), SAMPLE_SIZE))
-        order = sorted(range(len(starts)), key=starts.__getitem__)
+        order = sorted(range(len(starts)), key=starts.__getitem__)  # a sample of the rows, by start time if possible
         mixing = self._count_mixing(split_keys, order)
         is_short = self._has_few_results if self.is_register else (len(texts) <= MIN_EVIDENCE)
         numbers = as_times([texts[row] for row in order])
         only_increases = bool(numbers) and numbers == sorted(numbers) and not is_short  # like a term or an epoch
-        if mixing.saw_other >= (2 if only_increases else MIN_EVIDENCE) and mixing.saw_other > 2 * mixing.saw_own:
-            return []
+        min_saw_other = 2 if only_increases else MIN_EVIDENCE
+        if mixing.saw_other >= min_saw_other and mixing.saw_other > 2 * mixing.saw_own:
+            return []  # reads keep returning updates that have another value in the field
         needs_evidence = self._states_outcomes and not is_short  # a short file is too small to give evidence
         if needs_evidence and self._is_one_shared_object(name, order):
             return []
         parts = (*self.mapping.key_fields, name)
-        # If well-mixed operations are valid as one object, they are one object. For a register, reads must show that.
+        # If many reads follow updates with another value in the field, and the history is valid without the split,
+        # then the field is no part of the key. In a register, those reads must also have returned the updates.
         is_well_mixed = (mixing.saw_other if self.is_register else mixing.total) >= MIN_EVIDENCE
+        min_saw_own = 2 if needs_evidence else 1
         option = Option(
             entries=tuple(f"key={part}" for part in parts),
             meaning="it is part of the key" if len(parts) > 1 else "it is the key",
             lenient=needs_evidence or is_well_mixed,
-            likeliest=mixing.saw_own > max(4 * mixing.saw_other, 1 if needs_evidence else 0),
+            likeliest=mixing.saw_own >= min_saw_own and mixing.saw_own > 4 * mixing.saw_other,
         )
         return [option]
 
@@ -289,17 +298,17 @@ class UnusedFields(Choices):
             if self.is_update[row]:
                 update_of_split_key[split_keys[row]] = update_of_key[self.keys[row]] = row
             if latest_update is None or latest_update == own_update:
-                continue
-            if self.informative[row] or not has_reads:
+                continue  # the split would not change which update precedes this row
+            if self.informative[row] or not has_reads:  # in a file without reads, every operation counts
                 total += 1
-            result, other_value = self.results[row], self.arguments[update_of_key[self.keys[row]]]
+            result, latest_argument = self.results[row], self.arguments[update_of_key[self.keys[row]]]
             if self.informative[row] and self.is_register:
                 is_own = own_update is not None and result == self.arguments[own_update]
-                if result == other_value and not is_own:
+                if result == latest_argument and not is_own:
                     saw_other += 1
-                elif is_own and result != other_value:
+                elif is_own and result != latest_argument:
                     saw_own += 1
-            elif added and (split_keys[row], other_value) not in added and _is_listed(other_value, result):
+            elif added and (split_keys[row], latest_argument) not in added and _is_listed(latest_argument, result):
                 saw_other += 1  # a read of a set lists an element that was added only under another value
         return _Mixing(total, saw_other, saw_own)
 
@@ -374,9 +383,9 @@ class UnusedFields(Choices):
                 yield Option((f"time={name}",), "it is the time")
 
 
-def _may_have_had_no_effect(group: Group, seen: Counter[Group]) -> bool:
+def _may_have_had_no_effect(group: Group, read_back: Counter[Group]) -> bool:
     """Returns True for updates whose values reads seldom returned, or whose field says outright that they failed."""
-    return group.f not in RETURNING and (seen[group] < MIN_EVIDENCE or likely_meaning(group.text) == "fail")
+    return group.f not in RETURNING and (read_back[group] < MIN_EVIDENCE or likely_meaning(group.text) == "fail")
 
 
 def _names_operation(group: Group) -> bool:

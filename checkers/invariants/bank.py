@@ -90,23 +90,23 @@ class _BankCheck:
         self._tally = tally
         self._first: Operation | None = None
         """The first valid read, which defines the accounts and the total if they are not given."""
-        self._unknowns = IndeterminateTransfers()
+        self._indeterminate = IndeterminateTransfers()
         self._explaining = rules.initial is not None and rules.linearizable
         """True while we still search for the transfers that explain each read."""
         self._undecided = 0
 
     def check(self, operations: Sequence[Operation], budget: Budget) -> None:
-        for number, (read, begun, acknowledged) in enumerate(_reads(operations, self._unknowns)):
+        for number, (read, at_start, successful) in enumerate(_reads(operations, self._indeterminate)):
             if number % 256 == 0:
                 budget.spend()
             self._tally["reads"] += 1
             if self._check_read(read) and self._explaining:
-                concurrent = [*begun.in_flight, *acknowledged[begun.invoked_count :]]
-                self._explain(read, begun.settled, concurrent)
+                concurrent = [*at_start.in_flight, *successful[at_start.invoked_count :]]
+                self._explain(read, at_start.settled, concurrent)
         self._tally["transfers"] += sum(op.f == "transfer" and op.outcome is EventType.OK for op in operations)
 
     def _check_read(self, read: Operation) -> bool:
-        """Returns True if a read is correct in isolation, and otherwise reports it."""
+        """Returns True if a read's accounts, total and signs are right, and otherwise reports it."""
         correct = True
         for kind, problem, others in self._violations(read):
             correct = False
@@ -124,33 +124,33 @@ class _BankCheck:
         if not isinstance(balances, dict) or not all(type(one) in (int, float) for one in balances.values()):
             yield "not-balances", "not a number for every account", []
             return
-        others = [first] if first is not None else []
+        first_read = [first] if first is not None else []  # it is evidence only for what the rules leave open
         expected = rules.initial
         if expected is None:
             expected = balances if first is None else first.value
-        if odd := sorted(balances.keys() ^ expected.keys()):
-            problem = f"missing or unexpected accounts: {listing(odd)}"
-            yield "other-accounts", problem, others if rules.initial is None else []
+        if differing_accounts := sorted(balances.keys() ^ expected.keys()):
+            problem = f"missing or unexpected accounts: {listing(differing_accounts)}"
+            yield "other-accounts", problem, first_read if rules.initial is None else []
         total = rules.total if rules.total is not None else sum(expected.values())
         if sum(balances.values()) != total:
             problem = f"{sum(balances.values()):,} in total instead of {total:,}"
-            yield "wrong-total", problem, others if rules.total is None and rules.initial is None else []
+            yield "wrong-total", problem, first_read if rules.total is None and rules.initial is None else []
         below = [account for account, balance in balances.items() if balance < 0]
         if below and not rules.negative_allowed:
             yield "negative-balance", f"below zero: {listing(below)}", []
 
-    def _explain(self, read: Operation, settled: Balances, in_flight: Sequence[Operation]) -> None:
+    def _explain(self, read: Operation, settled: Balances, concurrent: Sequence[Operation]) -> None:
         """Searches for the concurrent and indeterminate transfers that account for a read's balances."""
         assert self._rules.initial is not None
-        taken = self._unknowns.sum  # the effect of the indeterminate transfers that explained earlier reads
-        unexplained = {
+        taken = self._indeterminate.sum  # the effect of the indeterminate transfers that explained earlier reads
+        unexplained = {  # for each account, the part of its balance that no known transfer accounts for
             account: rest
             for account, initial in self._rules.initial.items()
             if (rest := read.value[account] - initial - settled.get(account, 0) - taken.get(account, 0))
         }
-        changes = [change for op in in_flight if (change := change_of(op)) is not None]
+        changes = [change for op in concurrent if (change := change_of(op)) is not None]
         try:
-            explained = self._unknowns.explain(unexplained, changes)
+            explained = self._indeterminate.explain(unexplained, changes)
         except Undecided:
             self._undecided += 1
             self._tally["snapshots_undecided"] += 1
@@ -160,49 +160,49 @@ class _BankCheck:
             self._tally["snapshots_explained"] += 1
         else:
             self._explaining = False  # later reads would repeat this anomaly
-            self._no_snapshot(read, in_flight)
+            self._no_snapshot(read, concurrent)
 
-    def _no_snapshot(self, read: Operation, in_flight: Sequence[Operation]) -> None:
+    def _no_snapshot(self, read: Operation, concurrent: Sequence[Operation]) -> None:
         text = (
             f"process {read.process} read {value(read.value)} {at(read.done_ns)}: given all transfers "
-            f"acknowledged before it began, no choice among the {len(in_flight):,} in flight and the "
-            f"{len(self._unknowns):,} indeterminate ones gives these balances"
+            f"acknowledged before it began, no choice among the {len(concurrent):,} in flight and the "
+            f"{len(self._indeterminate):,} indeterminate ones gives these balances"
         )
         self._findings.report(
-            "no-snapshot", text, read, *(in_flight if len(in_flight) < MAX_LISTED else ()), key=self._key
+            "no-snapshot", text, read, *(concurrent if len(concurrent) < MAX_LISTED else ()), key=self._key
         )
 
 
 def _reads(
-    operations: Sequence[Operation], unknowns: IndeterminateTransfers
+    operations: Sequence[Operation], indeterminate: IndeterminateTransfers
 ) -> Iterator[tuple[Operation, _ReadStart, list[Operation]]]:
     """Yields successful reads in completion order, each with the state when it began and the successful transfers
-    invoked so far. Adds indeterminate transfers to `unknowns` along the way.
+    invoked so far. Adds indeterminate transfers to `indeterminate` along the way.
     """
     endpoints = [(op.invoked, False, op) for op in operations if op.outcome is not EventType.FAIL]
     endpoints += [(op.returned, True, op) for op in operations if op.outcome is EventType.OK]
     endpoints.sort(key=lambda endpoint: endpoint[0])
     settled: Balances = {}
-    acknowledged: list[Operation] = []
+    successful: list[Operation] = []
     in_flight: dict[int, Operation] = {}
-    begun: dict[int, _ReadStart] = {}
+    open_reads: dict[int, _ReadStart] = {}
     for _, completed, op in endpoints:
         if op.f == "transfer":
             change = change_of(op)
             if change is None:
                 continue
             if op.outcome is EventType.INFO:
-                unknowns.add(change)
+                indeterminate.add(change)
             elif completed:
                 del in_flight[op.invoked]
                 change.add_to(settled)
             else:
                 in_flight[op.invoked] = op
-                acknowledged.append(op)
+                successful.append(op)
         elif op.f == "read" and completed:
-            yield op, begun.pop(op.invoked), acknowledged
+            yield op, open_reads.pop(op.invoked), successful
         elif op.f == "read" and op.outcome is EventType.OK:
-            begun[op.invoked] = _ReadStart(dict(settled), list(in_flight.values()), len(acknowledged))
+            open_reads[op.invoked] = _ReadStart(dict(settled), list(in_flight.values()), len(successful))
 
 
 def change_of(op: Operation) -> Change | None:

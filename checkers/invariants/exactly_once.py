@@ -68,14 +68,16 @@ class ExactlyOnce:
         )
 
     def _renamed(self, op: Operation) -> Operation | None:
-        """Presents requests as adds to a set, so that the set analysis applies."""
+        """Presents requests as adds to a set, so that the set analysis applies. Returns None for other operations."""
         if op.f == self.read:
             return op if op.f == "read" else msgspec.structs.replace(op, f="read")
         return msgspec.structs.replace(op, f="add", value=op.invoke.value) if op.f == self.request else None
 
 
 def _settled_index(nemesis: Sequence[Event]) -> int:
-    """Returns the index of the event after which no fault keeps a replica behind."""
+    """Returns the index of the event after which no fault keeps a replica behind.
+
+    That is -1 if there was no fault, and PENDING if the faults were never healed."""
     if not any(event.fault for event in nemesis):
         return -1
     return next((event.index for event in nemesis if event.f == HEAL and event.type is EventType.OK), PENDING)
@@ -119,12 +121,13 @@ class _Requests:
 
     def _check_losses(self, observations: SetObservations, outcomes: Outcomes, settled: int) -> None:
         """Reports the requests that a decisive read missed: one that cannot be stale, or that began after `settled`."""
-        names = list(observations.numbers)
+        requests = list(observations.numbers)  # indexed by id, like the arrays
         reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
-        decisive = max((op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > settled), default=-1)
-        is_lost = outcomes.lost & (observations.known < decisive) & (observations.last_seen < decisive)
-        for number in np.flatnonzero(is_lost).tolist():
-            self._report_lost(self._attempts[names[number]], int(observations.last_missing[number]))
+        decisive = (op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > settled)
+        last_decisive = max(decisive, default=-1)
+        is_lost = outcomes.lost & (observations.known < last_decisive) & (observations.last_seen < last_decisive)
+        for request_id in np.flatnonzero(is_lost).tolist():
+            self._report_lost(self._attempts[requests[request_id]], int(observations.last_missing[request_id]))
 
     def _count(self, observations: SetObservations, stale: int) -> None:
         self._tally["requests"] += len(self._attempts)
@@ -149,19 +152,19 @@ class _Requests:
 
     def _report_duplicate(self, read: Operation) -> None:
         counts = Counter(map(canonical, read.value))
-        name, occurrences = next((name, count) for name, count in counts.items() if count > 1)
-        attempts = self._attempts.get(name, [])
+        request, occurrences = next((request, count) for request, count in counts.items() if count > 1)
+        attempts = self._attempts.get(request, [])
 
-        what = value(attempts[0].value) if attempts else value(str(name))
+        what = value(attempts[0].value) if attempts else value(str(request))
         text = (
             f"the request {what} was sent {times(len(attempts))}, but took effect {times(occurrences)} according to "
             f"process {read.process}'s read {at(read.done_ns)}"
         )
         self._findings.report("took-effect-twice", text, *attempts[:MAX_LISTED], read, key=self._key)
 
-    def _report_lost(self, attempts: list[Operation], read_at: int) -> None:
+    def _report_lost(self, attempts: list[Operation], read_invoked: int) -> None:
         def describe() -> Description:
-            read = next(op for op in self._operations if op.invoked == read_at)
+            read = next(op for op in self._operations if op.invoked == read_invoked)
             acked = [op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked]
             how = f"was acknowledged to process {acked[0].process} {at(acked[0].done_ns)}" if acked else "was seen"
             text = (

@@ -65,10 +65,10 @@ def measure_failovers(
         return []
     polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
     writes = [operation for operation in operations if is_write(operation)]
-    writes_of = {"": writes} | operations_by_group(writes, polls)
+    writes_of = {"": writes} | operations_by_group(writes, polls)  # the group "" is an unsharded cluster
     _, *supporting = _tiers(polls)
     rows: list[dict[str, Any]] = []
-    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():  # "" is an unsharded cluster
+    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():
         if name in writes_of:
             leaders = ReplicationGroup(timelines_from_statuses(group_polls), name, faults[0].from_ns)
             replicas, *_ = _tiers(group_polls)
@@ -129,6 +129,7 @@ def _outlasts(
 ) -> bool:
     """Returns True if the leader was not replaced during a fault, and still led after it."""
     next_outages_ns = [other.from_ns for other in later if other.from_ns > fault.until_ns]
+    # Look at who leads soon after the healing, but no later than the last poll or the start of the next outage.
     settled_ns = min(fault.until_ns + MAX_POLL_AGE_NS, group.last_poll_ns, *next_outages_ns)
     was_replaced = election is not None and election.seen_ns <= settled_ns
     return not was_replaced and _next_leader(group.leaders, settled_ns) == leader
@@ -173,7 +174,7 @@ def _is_well_formed(status: Status) -> bool:
 
 def _tiers(polls: Sequence[Status]) -> list[set[str]]:
     """Returns the replicas, followed by the nodes of each supporting tier."""
-    tiers: dict[str, set[str]] = {"": set()}
+    tiers: dict[str, set[str]] = {"": set()}  # the polls of replicas name no tier
     for poll in polls:
         tiers.setdefault(str(poll.get("tier", "")), set()).add(poll["node"])
     return list(tiers.values())
@@ -222,4 +223,5 @@ def _stopped(fault: FaultInterval) -> list[str]:
 
 
 def _cut(fault: FaultInterval) -> list[str]:
+    """Returns the links over which nothing passes. A clogged link holds all messages until the fault ends."""
     return fault.names("links" if fault.details.get("clogged") else "cut")

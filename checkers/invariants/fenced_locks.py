@@ -1,8 +1,8 @@
 """Checks mutual exclusion and fencing tokens.
 
 A process considers itself the holder from the response to its acquire until it invokes the release, whatever the
-outcome. A release that failed for any reason other than `not-held` does not count. A release belongs to the acquire
-with its token or, without tokens, to its process's last acquire.
+outcome. That period is a *hold*. A release that failed for any reason other than `not-held` does not count. A release
+belongs to the acquire with its token or, without tokens, to its process's last acquire.
 
 - A plain lock must never have two such holders, and a holder's release must not fail with `not-held`. With
   `released_on_crash`, a hold also ends at its process's first indeterminate operation.
@@ -92,14 +92,14 @@ class _Lock:
     def check_holders(self, lease: bool) -> list[int]:
         """Returns each hold's overlap with earlier ones, in ns. Reports overlaps unless the lock is a lease."""
         overlaps = []
-        longest: Hold | None = None  # of the holds so far, the one that ends last
+        last_to_end: Hold | None = None  # of the holds so far
         for hold in sorted(self._holds(), key=lambda hold: hold.acquire.returned):
-            if longest is not None and hold.acquire.returned < longest.until:
-                overlaps.append(_overlap_ns(longest, hold))
+            if last_to_end is not None and hold.acquire.returned < last_to_end.until:
+                overlaps.append(_overlap_ns(last_to_end, hold))
                 if not lease:
-                    self._two_holders(longest, hold)
-            if longest is None or hold.until > longest.until:
-                longest = hold
+                    self._two_holders(last_to_end, hold)
+            if last_to_end is None or hold.until > last_to_end.until:
+                last_to_end = hold
             if not lease and hold.end is not None and hold.end.outcome is EventType.FAIL:
                 self._report_not_held(hold, hold.end)
         return overlaps
@@ -108,8 +108,8 @@ class _Lock:
         ends: dict[object, list[Operation]] = defaultdict(list)
         for op in self._releases:
             if op.outcome is not EventType.FAIL or _has_error(op, "not-held"):
-                ends[_owner(op)].append(op)
-        holds = [_hold(acquire, ends.get(_owner(acquire), ())) for acquire in self.acquires]
+                ends[_hold_id(op)].append(op)
+        holds = [_hold(acquire, ends.get(_hold_id(acquire), ())) for acquire in self.acquires]
         return [
             hold._replace(until=min(hold.until, self._crashes.get(hold.acquire.process, PENDING))) for hold in holds
         ]
@@ -150,6 +150,7 @@ class _Lock:
                 self._report_tokens("token-went-back", greatest, op, f"received the token {op.value} after that")
 
     def _check_stale(self, accepted: Sequence[Operation], newer: Sequence[Operation], how: str) -> None:
+        """Reports the `accepted` operations that began after one of `newer` had completed with a greater token."""
         for op, greatest in _greatest_before(accepted, newer):
             if greatest.value > op.value:
                 what = "release" if op.f == "release" else "use"
@@ -161,17 +162,17 @@ class _Lock:
         """Checks that each accepted release has an acquire of its own, which was invoked before it returned."""
         acquires: dict[object, list[Operation]] = defaultdict(list)
         for op in self.acquires:
-            acquires[_owner(op)].append(op)
+            acquires[_hold_id(op)].append(op)
         release_counts: Counter[object] = Counter()
         last_release: dict[object, Operation] = {}
         for op in sorted(released, key=lambda op: op.returned):
-            owner = _owner(op)
-            acquire_count = bisect_left(acquires[owner], op.returned, key=lambda acquire: acquire.invoked)
-            is_matched = release_counts[owner] < acquire_count or (acquire_count == 0 and self._may_hold(op))
+            hold_id = _hold_id(op)
+            acquire_count = bisect_left(acquires[hold_id], op.returned, key=lambda acquire: acquire.invoked)
+            is_matched = release_counts[hold_id] < acquire_count or (acquire_count == 0 and self._may_hold(op))
             if not is_matched:
-                self._report_bad_release(op, last_release.get(owner))
-            release_counts[owner] += 1
-            last_release[owner] = op
+                self._report_bad_release(op, last_release.get(hold_id))
+            release_counts[hold_id] += 1
+            last_release[hold_id] = op
 
     def _may_hold(self, release: Operation) -> bool:
         """Returns True if the release may belong to an indeterminate acquire."""
@@ -187,6 +188,7 @@ class _Lock:
         self._findings.add("released-without-holding" if before is None else "released-twice", describe, key=self.key)
 
     def _report_tokens(self, kind: str, one: Operation, other: Operation, what: str, how: str = "was issued") -> None:
+        """Reports, for example: the token 5 was issued to process 1 at 2 s, and process 2 received the token 5 too."""
         text = (
             f"the token {value(one.value)} {how} to process {one.process} {at(one.done_ns)}, and process "
             f"{other.process} {what} {at(other.done_ns)}"
@@ -200,7 +202,7 @@ def _crash_indexes(operations: Iterable[Operation]) -> dict[int, int]:
     return {process: completion.index for process, completion in ended if completion is not None}
 
 
-def _owner(op: Operation) -> object:
+def _hold_id(op: Operation) -> object:
     """Returns the identifier that links a release to its acquire: the fencing token, or else the process."""
     return ("token", op.value) if op.value is not None else ("process", op.process)
 

@@ -109,7 +109,7 @@ class _BankCheck:
             if balances is None:
                 self._add("not-balances", read, "not a number for every account")
             elif self._check_read(read, balances):
-                count = bisect(invocations, read.returned)
+                count = bisect(invocations, read.returned)  # the transfers that had begun when the read returned
                 if count <= MAX_TRANSFERS:
                     self._explain(read, balances, begun[:count])
                 else:
@@ -136,7 +136,7 @@ class _BankCheck:
 
     def _explain(self, read: Operation, balances: Balances, begun: Sequence[Operation]) -> None:
         """Checks that some subset of the `begun` transfers produces the balances."""
-        if self._initial is None and not begun:
+        if self._initial is None and not begun:  # a read before the first transfer shows the initial balances
             self._initial, self._initial_shown_by = balances, [read]
         if self._initial is None:
             return
@@ -157,11 +157,12 @@ class _BankCheck:
         read: Operation,
         problem: str,
         shown_by: Sequence[Operation] = (),
-        more: Sequence[Operation] = (),
+        transfers: Sequence[Operation] = (),
     ) -> None:
+        """Reports a read. `shown_by` has the earlier read, if any, that showed the value with which `problem` ends."""
         text = f"process {read.process} read {value(read.value)} {at(read.done_ns)}: {problem}"
         shown = [f", which process {op.process} had read {at(op.done_ns)}" for op in shown_by]
-        self._findings.report(kind, "".join([text, *shown]), *shown_by, *more, read, key=self._key)
+        self._findings.report(kind, "".join([text, *shown]), *shown_by, *transfers, read, key=self._key)
 
 
 def _explained(initial: Balances, balances: Balances, begun: Sequence[Operation]) -> bool | None:
@@ -175,6 +176,7 @@ def _explained(initial: Balances, balances: Balances, begun: Sequence[Operation]
 
 
 def _is_transfer(op: Operation) -> bool:
+    """Returns True for a well-formed transfer, and raises ModelMismatch for any other."""
     what = op.invoke.value
     if isinstance(what, dict) and {"from", "to", "amount"} <= what.keys() and is_integer(what["amount"]):
         return True
@@ -193,6 +195,7 @@ def _reject_unlisted_accounts(reads: Sequence[Operation], transfers: Sequence[Op
 
 
 def _is_read(op: Operation) -> bool:
+    """Returns True for a read of accounts without fractions, and raises ModelMismatch for any other."""
     accounts = _by_account(op.value)
     if isinstance(accounts, dict) and not any(type(balance) is float for balance in accounts.values()):
         return True

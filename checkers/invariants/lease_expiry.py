@@ -57,20 +57,21 @@ class LeaseExpiry:
     name: str = "lease-expiry"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        findings, periods, observed = Findings(), _calm_periods(recording), 0
+        findings, periods, streak_count = Findings(), _calm_periods(recording), 0
         if periods:
             for key, operations in by_key(recording.history.operations).items():
                 budget.spend()
-                acquires = [op for op in operations if op.f in ("acquire", "renew")]
-                unknown = sorted(op.invoke.time for op in acquires if op.outcome not in (EventType.OK, EventType.FAIL))
-                for streak in _streaks(acquires, periods):
-                    observed += 1
+                requests = [op for op in operations if op.f in ("acquire", "renew")]
+                indeterminate = [op for op in requests if op.outcome not in (EventType.OK, EventType.FAIL)]
+                indeterminate_ns = sorted(op.invoke.time for op in indeterminate)
+                for streak in _streaks(requests, periods):
+                    streak_count += 1
                     first, last = streak.refusals[0], streak.refusals[-1]
                     # An indeterminate acquire or renewal may take effect at any later time, and start a new lease.
-                    leases = 1 + bisect_right(unknown, last.done_ns)
-                    if last.invoke.time - first.done_ns > leases * self.limit_s * 1e9:
+                    max_leases = 1 + bisect_right(indeterminate_ns, last.done_ns)
+                    if last.invoke.time - first.done_ns > max_leases * self.limit_s * 1e9:
                         self._report(findings, key, streak)
-        result = findings.result(self.name, GUARANTEE, operations=observed, limit_s=self.limit_s)
+        result = findings.result(self.name, GUARANTEE, operations=streak_count, limit_s=self.limit_s)
         is_long_enough = any(period.end_ns - period.begin_ns > self.limit_s * 1e9 for period in periods)
         if not is_long_enough and _disturbances(recording):
             result.details["warnings"] = [
@@ -92,12 +93,13 @@ class LeaseExpiry:
         findings.report("lease-expired-late", text, holder, first, last, key=key, token=token, lasted_s=lasted_s)
 
 
-def _streaks(acquires: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:
-    grants = sorted((op for op in acquires if op.outcome is EventType.OK), key=lambda op: op.invoke.time)
+def _streaks(requests: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:
+    """Groups the prompt refusals among the acquires and renewals of one lock into streaks."""
+    grants = sorted((op for op in requests if op.outcome is EventType.OK), key=lambda op: op.invoke.time)
     requested_ns = [op.invoke.time for op in grants]
     latest_grants = list(accumulate(grants, _completed_later))  # at i, the last to complete among grants[: i + 1]
     streak: _Streak | None = None
-    for refusal in sorted(filter(_is_prompt_refusal, acquires), key=lambda op: op.invoke.time):
+    for refusal in sorted(filter(_is_prompt_refusal, requests), key=lambda op: op.invoke.time):
         begin_ns, end_ns = refusal.invoke.time, refusal.done_ns
         grant_count = bisect_right(requested_ns, end_ns)
         period = next((each for each in periods if each.begin_ns <= begin_ns and end_ns <= each.end_ns), None)

@@ -70,7 +70,9 @@ def _unknown_reason(reads: int, non_numeric: int) -> str | None:
 
 
 def _levels(op: Operation) -> dict[Any, Any]:
-    """Returns the number that an operation saw for each key."""
+    """Returns the number that an operation saw for each key, as the *levels* of a `Snapshot`.
+
+    Keys are pairs, as `qualified_key` makes them. An operation on a single number has its own key in both places."""
     if op.f in (*READS, "inc") and isinstance(op.value, dict):
         return {qualified_key(op, key): UNWRITTEN if seen is None else seen for key, seen in op.value.items()}
     if op.f in READS or (op.f == "inc" and op.invoke.value is None and op.value is not None):
@@ -97,14 +99,14 @@ def _before(one: Snapshot, other: Snapshot) -> str:
     """Explains why the first read must precede the second."""
     name = advanced_object(one, other)
     first, second = one.read, other.read
-    if name is None:
+    if name is None:  # no number increased between them, so their order is that of real time or of one process
         return (
             f"process {first.process}'s read returned {at(first.done_ns)}, before process {second.process}'s "
             f"began {at(second.invoke.time)}"
         )
     lower, upper = _seen(one.levels, name), _seen(other.levels, name)
-    of = f" of {value(name[1])}" if isinstance(name, tuple) and name != (None, None) else ""
-    return f"process {first.process} saw {lower}{of}, and process {second.process} {upper}"
+    of_key = f" of {value(name[1])}" if isinstance(name, tuple) and name != (None, None) else ""
+    return f"process {first.process} saw {lower}{of_key}, and process {second.process} {upper}"
 
 
 def _seen(levels: Mapping[Any, Any], name: Any) -> str:

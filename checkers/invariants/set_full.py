@@ -11,6 +11,8 @@ An element is *known* once an add of it is acknowledged or a read returns it. It
 It is also a violation if a read contains an element that had not been added, contains one twice, or resurrects one
 whose removal was acknowledged. set_observations.py defines when a remove explains a missing element. Elements are
 checked separately; without removes, this is all that linearizability implies for each one.
+
+Arrays are indexed by element id. `SetObservations.numbers` maps each element to its id, in the order of the ids.
 """
 
 from __future__ import annotations
@@ -51,12 +53,13 @@ class SetFull:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, tally = Findings(), _Tally()
         checked, nemesis = 0, recording.history.nemesis
-        consults_most_nodes = self.linearizable and any(event.f == HEAL for event in nemesis)
+        is_healed = any(event.f == HEAL for event in nemesis)
         for key, operations in by_key(recording.history.operations).items():
             observations = SetObservations(operations, budget)
             checked += observations.reads
-            # After the last fault, most nodes may have an element that the node which was read last still lacks.
-            held = _held_by_most_nodes(operations, since=nemesis[-1].index) if consults_most_nodes else ()
+            held: Collection[Hashable] = ()
+            if self.linearizable and is_healed:  # the node that was read last may lack an element that most nodes have
+                held = _held_by_most_nodes(operations, since=nemesis[-1].index)
             outcomes = Outcomes(observations, held)
             tally.count(key, observations, outcomes)
             reporter = _Reporter(findings, key, observations, outcomes)
@@ -96,16 +99,21 @@ class Outcomes:
     The `held` elements are known not to be lost."""
 
     def __init__(self, observations: SetObservations, held: Iterable[Hashable] = ()) -> None:
-        missing, seen = observations.last_missing, observations.last_seen  # event indexes, or NEVER
-        self.lost = (missing != NEVER) & (seen < missing)
-        self.lost[[observations.numbers[each] for each in held if each in observations.numbers]] = False
-        self.stale = (missing != NEVER) & ~self.lost
-        self.stable = (missing == NEVER) & (seen != NEVER)
+        ids = observations.numbers
+        # Each of the arrays named `..._at` holds an event index for each element, or NEVER.
+        seen_at = observations.last_seen
+        missed_at = observations.last_missing  # the last read that lacked the element although it had to be there
+        self.lost = (missed_at != NEVER) & (seen_at < missed_at)
+        self.lost[[ids[element] for element in held if element in ids]] = False
+        self.stale = (missed_at != NEVER) & ~self.lost
+        self.stable = (missed_at == NEVER) & (seen_at != NEVER)
         self.never_read = ~(self.lost | self.stale | self.stable)
-        resurrected = observations.last_resurrected
-        self.back = resurrected != NEVER
+
+        resurrected_at = observations.last_resurrected
+        self.resurrected = resurrected_at != NEVER
         """The elements that a read returned after their removal."""
-        self.permanently_resurrected = self.back & (observations.last_absent < resurrected)
+        self.permanently_resurrected = self.resurrected & (observations.last_absent < resurrected_at)
+        """The resurrected elements that no later read lacked, whether rightly or wrongly."""
 
 
 class _Tally:
@@ -114,35 +122,35 @@ class _Tally:
     def __init__(self) -> None:
         names = ("elements", "stable", "stale", "lost", "never_read", "unexpected", "duplicated", "back")
         self.counts = dict.fromkeys(names, 0)
-        self._missing_ns: list[int] = []
+        self._missed_for_ns: list[int] = []
         """For each element that was not lost, for how long reads missed it."""
-        self._seen_ns: list[int] = []
+        self._seen_for_ns: list[int] = []
         """For each lost element, for how long reads saw it."""
         self._worst: list[dict[str, Any]] = []
         """The stale elements that reads missed for longest."""
 
     def count(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
         self.counts["elements"] += len(observations.numbers)
-        for name in ("stable", "stale", "lost", "never_read", "back"):
+        for name in ("stable", "stale", "lost", "never_read"):
             self.counts[name] += int(getattr(outcomes, name).sum())
+        self.counts["back"] += int(outcomes.resurrected.sum())  # stored results use this name
         self.counts["unexpected"] += len(observations.unexpected)
         self.counts["duplicated"] += len(observations.repeated)
         self._add_latencies(key, observations, outcomes)
 
     def _add_latencies(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
-        missing_ns = np.where(outcomes.stale, np.maximum(observations.last_missing_ns - observations.known_ns, 0), 0)
-        self._missing_ns += missing_ns[outcomes.stale | outcomes.stable].tolist()
-        seen_ns = np.where(
+        missed_for_ns = np.where(outcomes.stale, np.maximum(observations.last_missing_ns - observations.known_ns, 0), 0)
+        self._missed_for_ns += missed_for_ns[outcomes.stale | outcomes.stable].tolist()
+        seen_for_ns = np.where(
             observations.last_seen_ns == NO_TIME, 0, np.maximum(observations.last_seen_ns - observations.known_ns, 0)
         )
-        self._seen_ns += seen_ns[outcomes.lost].tolist()
-        worst: Numbers = np.argsort(-missing_ns, kind="stable")[:MAX_WORST]
-        names = list(observations.numbers)
-        self._worst += [
-            {"key": key, "element": as_scalar(names[number]), "stale_ms": round(int(missing_ns[number]) / 1e6, 3)}
-            for number in worst
-            if outcomes.stale[number]
-        ]
+        self._seen_for_ns += seen_for_ns[outcomes.lost].tolist()
+        worst_ids: Numbers = np.argsort(-missed_for_ns, kind="stable")[:MAX_WORST]
+        elements = list(observations.numbers)
+        for element_id in worst_ids:
+            if outcomes.stale[element_id]:
+                stale_ms = round(int(missed_for_ns[element_id]) / 1e6, 3)
+                self._worst.append({"key": key, "element": as_scalar(elements[element_id]), "stale_ms": stale_ms})
 
     def details(self) -> dict[str, Any]:
         """Returns the statistics for the result.
@@ -151,8 +159,8 @@ class _Tally:
         """
         return {
             **self.counts,
-            "stable_latency": quantiles(self._missing_ns) if self._missing_ns else None,
-            "lost_latency": quantiles(self._seen_ns) if self._seen_ns else None,
+            "stable_latency": quantiles(self._missed_for_ns) if self._missed_for_ns else None,
+            "lost_latency": quantiles(self._seen_for_ns) if self._seen_for_ns else None,
             "worst_stale": sorted(self._worst, key=lambda one: -one["stale_ms"])[:MAX_WORST],
         }
 
@@ -165,51 +173,52 @@ class _Reporter:
         self._key = key
         self._observations = observations
         self._outcomes = outcomes
-        self._names = list(observations.numbers)
+        self._elements = list(observations.numbers)
+        """The elements, indexed by id."""
 
     def report_all(self, linearizable: bool, is_settled: bool) -> None:
         if is_settled:
-            for number in np.flatnonzero(self._outcomes.lost):
-                self._report_missing("lost", int(number))
+            for element_id in np.flatnonzero(self._outcomes.lost):
+                self._report_missing("lost", int(element_id))
         if linearizable:
-            for number in np.flatnonzero(self._outcomes.stale):
-                self._report_missing("stale", int(number))
-        for number in np.flatnonzero(self._outcomes.back if linearizable else self._outcomes.permanently_resurrected):
-            self._report_resurrected(int(number))
+            for element_id in np.flatnonzero(self._outcomes.stale):
+                self._report_missing("stale", int(element_id))
+        # A stale read may return a removed element. If such reads are allowed, the element must also have stayed.
+        resurrected = self._outcomes.resurrected if linearizable else self._outcomes.permanently_resurrected
+        for element_id in np.flatnonzero(resurrected):
+            self._report_resurrected(int(element_id))
         for element, read in self._observations.unexpected.values():
             text = f"process {read.process} saw {value(element)} {at(read.done_ns)}, which had not been added"
             self._findings.report("unexpected", text, read, key=self._key, element=element)
         self._report_duplicates()
 
-    def _report_missing(self, kind: str, number: int) -> None:
-        element = self._names[number]
+    def _report_missing(self, kind: str, element_id: int) -> None:
+        element = self._elements[element_id]
 
         def describe() -> Description:
-            read = self._read(int(self._observations.last_missing[number]))
-            known = self._evidence(number, read)
-            late_ms = (read.invoke.time - known.done_ns) / 1e6
-            missed = (
-                "did not see it, nor did any later read"
-                if kind == "lost"
-                else f"{late_ms:.1f} ms later, did not see it"
-            )
+            read = self._read(int(self._observations.last_missing[element_id]))
+            evidence = self._evidence_of_presence(element_id, read)
+            late_ms = (read.invoke.time - evidence.done_ns) / 1e6
             reader = f"process {read.process}'s read, which began {at(read.invoke.time)}"
-            return f"{_describe_evidence(known, element)}, and {reader}, {missed}", (known, read)
+            text = f"{_describe_evidence(evidence, element)}, and {reader}"
+            if kind == "lost":
+                return f"{text}, did not see it, nor did any later read", (evidence, read)
+            return f"{text}, {late_ms:.1f} ms later, did not see it", (evidence, read)
 
         self._findings.add(kind, describe, key=self._key, element=as_scalar(element))
 
-    def _report_resurrected(self, number: int) -> None:
-        element = as_scalar(self._names[number])
+    def _report_resurrected(self, element_id: int) -> None:
+        element = as_scalar(self._elements[element_id])
 
         def describe() -> Description:
-            read = self._read(int(self._observations.last_resurrected[number]))
-            gone = self._disappearance(number, read)
-            how = "removed" if gone.f == "remove" else "read the set without"
+            read = self._read(int(self._observations.last_resurrected[element_id]))
+            evidence = self._evidence_of_absence(element_id, read)
+            how = "removed" if evidence.f == "remove" else "read the set without"
             text = (
-                f"process {gone.process} {how} {value(element)} {at(gone.done_ns)}, no add can have restored it, yet "
-                f"process {read.process}'s read, which began {at(read.invoke.time)}, saw it"
+                f"process {evidence.process} {how} {value(element)} {at(evidence.done_ns)}, no add can have restored "
+                f"it, yet process {read.process}'s read, which began {at(read.invoke.time)}, saw it"
             )
-            return text, (gone, read)
+            return text, (evidence, read)
 
         self._findings.add("removed-but-seen", describe, key=self._key, element=element)
 
@@ -228,31 +237,31 @@ class _Reporter:
     def _read(self, invoked: int) -> Operation:
         return next(op for op in self._observations.operations if op.invoked == invoked)
 
-    def _evidence(self, number: int, read: Operation) -> Operation:
+    def _evidence_of_presence(self, element_id: int, read: Operation) -> Operation:
         """Returns the latest operation that proves the element existed before the read.
 
         An add is clearer evidence than another read, unless the element may have been removed since."""
-        known = [op for op in self._before(read) if _shows_presence(op, self._names[number])]
-        adds = [] if self._observations.removes else [op for op in known if op.f == "add"]
-        return max(adds or known, key=lambda op: op.invoked)
+        proofs = [op for op in self._before(read) if _shows(op, self._elements[element_id], present=True)]
+        adds = [] if self._observations.removes else [op for op in proofs if op.f == "add"]
+        return max(adds or proofs, key=lambda op: op.invoked)
 
-    def _disappearance(self, number: int, read: Operation) -> Operation:
-        gone = [op for op in self._before(read) if _shows_presence(op, self._names[number]) is False]
-        return max(gone, key=lambda op: op.invoked)
+    def _evidence_of_absence(self, element_id: int, read: Operation) -> Operation:
+        proofs = [op for op in self._before(read) if _shows(op, self._elements[element_id], present=False)]
+        return max(proofs, key=lambda op: op.invoked)
 
     def _before(self, read: Operation) -> list[Operation]:
         return [op for op in self._observations.operations if op.returned < read.invoked and op.outcome is EventType.OK]
 
 
-def _describe_evidence(known: Operation, element: Any) -> str:
-    if known.f == "add":
-        return f"process {known.process}'s add of {value(known.value)} was acknowledged {at(known.done_ns)}"
-    return f"process {known.process} saw {value(as_scalar(element))} {at(known.done_ns)}"
+def _describe_evidence(evidence: Operation, element: Any) -> str:
+    if evidence.f == "add":
+        return f"process {evidence.process}'s add of {value(evidence.value)} was acknowledged {at(evidence.done_ns)}"
+    return f"process {evidence.process} saw {value(as_scalar(element))} {at(evidence.done_ns)}"
 
 
-def _shows_presence(op: Operation, element: Hashable) -> bool | None:
-    """Returns whether a successful operation shows the element in the set, or None if it is about another one."""
+def _shows(op: Operation, element: Hashable, *, present: bool) -> bool:
+    """Returns True if a successful operation shows that the element is in the set (`present`), or that it is not."""
     if op.f == "read":
-        return element in map(canonical, op.value)
-    subject, is_present = op.value if op.f == "contains" else (op.value, op.f == "add")
-    return bool(is_present) if canonical(subject) == element else None
+        return (element in map(canonical, op.value)) == present
+    subject, is_in_set = op.value if op.f == "contains" else (op.value, op.f == "add")
+    return canonical(subject) == element and bool(is_in_set) == present

@@ -164,7 +164,7 @@ def _confirmed_until(queue: Queue, operations: Iterable[Operation], nodes: Itera
 
     That takes a drain that returned elements, or else an empty result or a `not-leader` from every node."""
     rejected = [op for op in operations if op.completion and (op.completion.error or "").startswith(NOT_LEADER)]
-    latest: dict[str | None, int] = {}
+    latest: dict[str | None, int] = {}  # for each node, the invocation of its last empty result or rejection
     for op in (*queue.empty, *rejected):
         latest[_node(op)] = max(op.invoked, latest.get(_node(op), -1))
     by_every_node = min((latest.get(node, -1) for node in nodes), default=-1)
@@ -214,7 +214,7 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
 def _take(queue: Queue, op: Operation) -> None:
     """Adds a dequeue, a batch of dequeues or a drain to the queue's operations."""
     if op.outcome is EventType.INFO:
-        if op.f not in REMOVALS:
+        if op.f not in REMOVALS:  # a batch or a drain
             queue.unknown_drains.append(op)
             received = op.completion.value if op.completion and isinstance(op.completion.value, list) else []
             queue.unacknowledged |= dict.fromkeys(map(canonical, received), op)
@@ -246,15 +246,16 @@ def _check_dequeues(key: str | None, queue: Queue, findings: Findings, *, allow_
 
 def _find_lost(queue: Queue, tally: _Tally) -> list[Missing]:
     """Returns the missing elements that nothing excuses, and adds all elements to the tally."""
+    # Each list is a part of the previous one.
     missing = _find_missing(queue, tally)
-    unexplained = _without_dequeue(missing, queue)
-    drained_from = min((op.invoked for op in queue.unknown_drains), default=PENDING)
-    lost = [one for one in unexplained if one.empty.returned < drained_from]
-    confirmed = [one for one in lost if one.enqueue.returned < queue.confirmed_until]
-    tally.excused += len(missing) - len(lost)
-    tally.excused_by_drains += len(unexplained) - len(lost)
-    tally.unsettled += len(lost) - len(confirmed)
-    return confirmed
+    not_excused_by_dequeues = _without_dequeue(missing, queue)
+    first_unknown_drain = min((op.invoked for op in queue.unknown_drains), default=PENDING)
+    not_excused = [one for one in not_excused_by_dequeues if one.empty.returned < first_unknown_drain]
+    lost = [one for one in not_excused if one.enqueue.returned < queue.confirmed_until]
+    tally.excused += len(missing) - len(not_excused)
+    tally.excused_by_drains += len(not_excused_by_dequeues) - len(not_excused)
+    tally.unsettled += len(not_excused) - len(lost)
+    return lost
 
 
 def _find_missing(queue: Queue, tally: _Tally) -> list[Missing]:
@@ -296,13 +297,13 @@ class _EmptyObservations:
     """Finds the earliest-ending operation that began after a given event and found the queue empty."""
 
     def __init__(self, empty: Sequence[Operation]) -> None:
-        self._by_start = sorted(empty, key=lambda op: -op.invoked)
-        self._first = list(accumulate(self._by_start, _first_to_return))
+        self._latest_first = sorted(empty, key=lambda op: -op.invoked)
+        self._first_to_end = list(accumulate(self._latest_first, _first_to_return))
         """At position i, the one that ended first among the i + 1 that began last."""
 
     def first_after(self, index: int) -> Operation | None:
-        later = bisect_left(self._by_start, -index, key=lambda op: -op.invoked)
-        return self._first[later - 1] if later else None
+        later_count = bisect_left(self._latest_first, -index, key=lambda op: -op.invoked)
+        return self._first_to_end[later_count - 1] if later_count else None
 
 
 def _first_to_return(one: Operation, other: Operation) -> Operation:
@@ -345,6 +346,7 @@ def _report_lost(findings: Findings, queue: Queue, missing: Missing, lost: Count
 
 
 def _loss_count(queue: Queue, key: str | None, lost: Counter[str | None], enqueued: int) -> str:
+    """Returns a clause such as "; q1 lost 3 of its 50 acknowledged elements", or "" if only one element was lost."""
     if lost.total() == 1:
         return ""
     total = sum(op.outcome is EventType.OK for enqueues in queue.enqueues.values() for op in enqueues)

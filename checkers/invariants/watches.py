@@ -128,9 +128,9 @@ class _Feed:
         indexes = sorted(self.known)
         self._check_origin(indexes)
         self._check_deletes(indexes)
-        compacted = {index for op in self.responses for index, _ in _compactions(op)}
+        compaction_indexes = {index for op in self.responses for index, _ in _compactions(op)}
         for op in self.responses:
-            self._check_missing(op, indexes, compacted)
+            self._check_missing(op, indexes, compaction_indexes)
             for index, state in _compactions(op):
                 if state is not None:
                     self._check_state(op, index, state, indexes)
@@ -183,10 +183,10 @@ class _Feed:
         sources = self.known.setdefault(index, {})
         if source.change.identity in sources:
             return
-        first = next(iter(sources.values()), source)
-        if first is source or self._share_a_write(index, [*(each.change for each in sources.values()), source.change]):
+        if not sources or self._share_a_write(index, [*(each.change for each in sources.values()), source.change]):
             sources[source.change.identity] = source
             return
+        first = next(iter(sources.values()))
         self._report(
             "different-events",
             f"index {index} has {first.change} according to {_describe_source(first.operation)}, but "
@@ -238,12 +238,12 @@ class _Feed:
     def _check_deletes(self, indexes: Sequence[int]) -> None:
         """Checks that each delete belongs to the write at its index, or else to a write that has no known index."""
         placed = set(self._index_of.values())
-        spare = self._unplaced_deletes()
+        deletes_left = self._unplaced_deletes()
         for index in indexes:
             for source in self.known[index].values():
                 if source.change.deletes and index not in placed:
-                    spare[source.change.key] -= 1
-                    if spare[source.change.key] < 0:
+                    deletes_left[source.change.key] -= 1
+                    if deletes_left[source.change.key] < 0:
                         self._report_invented(index, source, "which no write accounts for")
 
     def _unplaced_deletes(self) -> Counter[str | None]:
@@ -255,7 +255,7 @@ class _Feed:
         text = f"index {index} has {source.change} according to {_describe_source(source.operation)}, {how}"
         self._report("invented-event", text, source.operation, *writes)
 
-    def _check_missing(self, op: Operation, indexes: Sequence[int], compacted: Collection[int]) -> None:
+    def _check_missing(self, op: Operation, indexes: Sequence[int], compaction_indexes: Collection[int]) -> None:
         """Checks that a watch response contains every known event in its range, unless it was compacted.
 
         A final catch-up watch must also contain every write acknowledged before it began.
@@ -266,17 +266,18 @@ class _Feed:
         end = max(received, default=_start_index(op))
         if op.f == "catch-up":
             end = max([end, *(index for index, write in self._acknowledged_at.items() if write.returned < op.invoked)])
-        gaps = list(_gaps(op))
+        compacted_ranges = list(_compacted_ranges(op))
         for index in indexes[bisect_right(indexes, _start_index(op)) : bisect_right(indexes, end)]:
-            sources, got = self.known[index], received.get(index, set())
-            missing = next((source for identity, source in sources.items() if identity not in got), None)
-            # Another event in its place has been reported as different-events.
-            if missing is None or not got <= sources.keys() or any(low < index < high for low, high in gaps):
+            sources, received_here = self.known[index], received.get(index, set())
+            missing = next((source for identity, source in sources.items() if identity not in received_here), None)
+            if missing is None or any(low < index < high for low, high in compacted_ranges):
                 continue
-            if index in compacted:
+            if received_here - sources.keys():  # another event in its place has been reported as different-events
+                continue
+            if index in compaction_indexes:
                 kind, note = "missed-at-compaction", ". That was the oldest index left by a compaction"
             else:
-                kind, note = ("split-transaction" if got else "missed-event"), ""
+                kind, note = ("split-transaction" if received_here else "missed-event"), ""
             what = missing.change if missing.change.deletes else f"the write of {missing.change}"
             self._report(
                 kind,
@@ -362,7 +363,7 @@ def _compactions(op: Operation) -> Iterator[tuple[int, Mapping[str, Any] | None]
     return ((index, received[COMPACTED]) for index, received, *_ in op.value or () if is_compaction(received))
 
 
-def _gaps(op: Operation) -> Iterator[tuple[float, int]]:
+def _compacted_ranges(op: Operation) -> Iterator[tuple[float, int]]:
     """Yields the open intervals of indexes that a response skipped because they were compacted."""
     last = _start_index(op)
     for index, received, *_ in op.value or ():

@@ -4,6 +4,10 @@ actions.py explains the actions. It remains the reference in the tests, and the 
 
 `action_columns` is the entry point. It replaces each value by a code. A history of integers and nulls is converted
 without creating Python objects (`_IntegerReader`, `IntegerCodes`). Any other takes the slower `_GenericReader`.
+
+Both readers have the same methods. For given rows, `scalars` returns the values of reads or writes, `pairs` the
+expected and new values of compare-and-sets, and `actuals` a mask of those that did not match, with what they saw.
+`numbered` finally turns such values into codes. Method names call a code a number, as `Interner` does.
 """
 
 from __future__ import annotations
@@ -77,9 +81,9 @@ class IntegerCodes:
 
     def known(self, values: Iterable[Hashable]) -> list[int]:
         """Returns the codes of the given values, skipping values that have no code."""
-        return [number for value in values if (number := self._number(value)) is not None]
+        return [code for value in values if (code := self._code(value)) is not None]
 
-    def _number(self, value: Hashable) -> int | None:
+    def _code(self, value: Hashable) -> int | None:
         if value == self._initial:
             return INITIAL
         if value is None:
@@ -178,6 +182,7 @@ class _IntegerReader:
 
 
 def _scalars(first: Column, second: Column) -> Column:
+    """Takes the two arrays of `Values` (event_columns.py), and raises NonIntegerValue if they hold a pair."""
     if (second != SCALAR).any():
         raise NonIntegerValue
     return first
@@ -223,11 +228,11 @@ class _ColumnBuilder:
         self._kind = np.full(len(operations), _IRRELEVANT)
         self._value = np.full(len(operations), NONE)
         self._expected = np.full(len(operations), NONE)
-        self._scalars(READ, operations.with_f(*READS) & self._ok)
-        self._scalars(WRITE, operations.with_f(*PUTS) & self._not_failed)
+        self._set_scalars(READ, operations.with_f(*READS) & self._ok)
+        self._set_scalars(WRITE, operations.with_f(*PUTS) & self._not_failed)
         self._compare_and_sets()
 
-    def _scalars(self, kind: int, which: Mask) -> None:
+    def _set_scalars(self, kind: int, which: Mask) -> None:
         rows = np.flatnonzero(which)
         self._kind[rows], self._value[rows] = kind, self._reader.scalars(rows)
 

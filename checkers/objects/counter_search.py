@@ -11,8 +11,9 @@ the sweep if no configuration can linearize its action. Because additions commut
 - Given the same value, a configuration that has done more reads and fewer additions *dominates* another, which can be
   dropped: whatever the other can still do, it can do too.
 
-A sweep uses no indeterminate addition until a read blocks it. It then goes back to that read's invocation, and allows
-more and more of them. The first sweeps keep few configurations, so they can find a linearization but usually cannot
+The *cost* of a configuration is the number of indeterminate additions that it has used. A *position* is an index into
+the returns. A sweep keeps the cost low until a read blocks it. It then goes back to that read's invocation, and allows
+a higher and higher cost. The first sweeps keep few configurations, so they can find a linearization but usually cannot
 rule one out. The last sweep is exact.
 """
 
@@ -50,7 +51,7 @@ class Effort(NamedTuple):
     variants: int
     """The maximum number of configurations that differ only in their indeterminate additions."""
     slack: int
-    """How many more indeterminate additions a configuration may use than the one that uses fewest."""
+    """How far the cost of a configuration may exceed the lowest cost in the frontier."""
 
 
 EXACT: Final = Effort(NO_LIMIT, NO_LIMIT, NO_LIMIT)
@@ -81,7 +82,7 @@ class Configuration(NamedTuple):
     cost: int
     """The sum of `used`."""
     path: Step | None
-    start: int
+    initial: int
     """The counter's initial value."""
 
     @property
@@ -107,7 +108,9 @@ class _Return(NamedTuple):
 
 
 def decide(actions: Sequence[Action], budget: Budget, starts: Sequence[int] = (0,)) -> Outcome[Action]:
-    """Returns a linearization, or the completed actions of the shortest invalid prefix. Raises OutOfTime."""
+    """Returns a linearization, or the completed actions of the shortest invalid prefix. Raises OutOfTime.
+
+    `starts` are the counter's possible initial values."""
     timeline = _Timeline(actions)
     for effort in EFFORTS:
         sweep = _Sweep(timeline, starts, effort, budget)
@@ -132,7 +135,7 @@ class _Timeline:
         )
         self.amounts = sorted({_amount(add) for add in self._indeterminate}, key=abs, reverse=True)
         """The distinct amounts of the indeterminate additions, largest magnitude first."""
-        self.position = {amount: at for at, amount in enumerate(self.amounts)}
+        self._index_of_amount = {amount: index for index, amount in enumerate(self.amounts)}
         self.returns = list(self._returns([action for action in actions if action.certain]))
 
     def _returns(self, certain: Sequence[Action]) -> Iterator[_Return]:
@@ -163,7 +166,7 @@ class _Timeline:
         """Adds a multiset of amounts to a tuple that has a count for each of `self.amounts`."""
         more = list(counts)
         for amount in amounts:
-            more[self.position[amount]] += 1
+            more[self._index_of_amount[amount]] += 1
         return tuple(more)
 
     def unfold(self, path: Step | None) -> list[Action]:
@@ -186,12 +189,15 @@ class _Timeline:
 class _Sweep:
     """One pass over the returns. Unless it is `truncated`, a blocked sweep proves the history invalid."""
 
-    def __init__(self, timeline: _Timeline, starts: Sequence[int], effort: Effort, budget: Budget) -> None:
+    def __init__(self, timeline: _Timeline, initial_values: Sequence[int], effort: Effort, budget: Budget) -> None:
         self.truncated = effort != EXACT and bool(timeline.amounts)
         """True if the sweep may have dropped a configuration that leads to a linearization."""
         none_used = (0,) * len(timeline.amounts)
         self.frontiers = [
-            [Configuration(start, done=0, used=none_used, cost=0, path=None, start=start) for start in starts]
+            [
+                Configuration(initial, done=0, used=none_used, cost=0, path=None, initial=initial)
+                for initial in initial_values
+            ]
         ]
         """The frontier before each return so far. Those that the sweep cannot go back to are emptied."""
         self._timeline = timeline
@@ -206,46 +212,44 @@ class _Sweep:
     def run(self) -> Action | None:
         """Returns the action whose return blocks the sweep, if any."""
         oldest = 0  # the position of the oldest frontier that is still kept
-        for at, event in enumerate(self._timeline.returns):
-            cost = self.frontiers[-1][0].cost  # a frontier is sorted by cost, so this is the lowest
-            if not self._advance(at, cost + self._effort.slack) and not self._go_back(at, cost):
+        for position, event in enumerate(self._timeline.returns):
+            min_cost = self.frontiers[-1][0].cost  # a frontier is sorted by cost
+            if not self._advance(position, min_cost + self._effort.slack) and not self._go_back(position, min_cost):
                 return event.action
-            while oldest < at - MAX_REWIND:
+            while oldest < position - MAX_REWIND:
                 self.frontiers[oldest] = []
                 oldest += 1
         return None
 
-    def _go_back(self, at: int, cost: int) -> bool:
-        """Repeats the returns since the blocked read's invocation with a growing number of indeterminate additions."""
-        event = self._timeline.returns[at]
-        first = max(event.first_overlapping, at - MAX_REWIND)
-        limit = cost + self._effort.slack
-        while limit < sum(event.supply):
-            limit += 1 + (limit - cost) // 3  # grows slowly at first, and then geometrically
+    def _go_back(self, position: int, min_cost: int) -> bool:
+        """Repeats the returns since the blocked read's invocation with a growing cost. Returns False if none helps."""
+        event = self._timeline.returns[position]
+        first = max(event.first_overlapping, position - MAX_REWIND)
+        max_cost = min_cost + self._effort.slack
+        while max_cost < sum(event.supply):
+            max_cost += 1 + (max_cost - min_cost) // 3  # grows slowly at first, and then geometrically
             del self.frontiers[first + 1 :]
-            if all(self._advance(again, limit) for again in range(first, at + 1)):
+            if all(self._advance(again, max_cost) for again in range(first, position + 1)):
                 return True
         return False
 
-    def _advance(self, at: int, limit: int) -> bool:
-        """Appends the frontier after the return at position `at`, or returns False if that return blocks.
-
-        No configuration may use more than `limit` indeterminate additions in all."""
-        event = self._timeline.returns[at]
+    def _advance(self, position: int, max_cost: int) -> bool:
+        """Appends the frontier after the return at this position, or returns False if that return blocks."""
+        event = self._timeline.returns[position]
         self._subsets = {}
         self._work_limit = self._work + self._effort.width * STEPS_PER_EVENT
         after = []
-        todo = [each for each in self.frontiers[-1] if each.cost <= limit]
+        todo = [each for each in self.frontiers[-1] if each.cost <= max_cost]
         seen = {each.state for each in todo}
         for current in todo:  # the loop appends to the list
-            value, done, used, cost, path, start = current
+            value, done, used, cost, path, initial = current
             if done & event.bit:  # the returning action has been linearized, and its bit becomes free
-                after.append(Configuration(value, done ^ event.bit, used, cost, path, start))
+                after.append(Configuration(value, done ^ event.bit, used, cost, path, initial))
                 continue
             if event.action.call.f == "add":
-                step = Step(path, at, event.action)
-                after.append(Configuration(value + _amount(event.action), done, used, cost, step, start))
-            for successor in self._reads(current, at, limit - cost):
+                step = Step(path, position, event.action)
+                after.append(Configuration(value + _amount(event.action), done, used, cost, step, initial))
+            for successor in self._reads(current, position, max_cost - cost):
                 if (state := successor.state) not in seen:
                     seen.add(state)
                     todo.append(successor)
@@ -253,16 +257,16 @@ class _Sweep:
             self.frontiers.append(self._narrow(after, event))
         return bool(after)
 
-    def _reads(self, current: Configuration, at: int, spare: int) -> Iterator[Configuration]:
-        """Yields the configurations after one more read, using at most `spare` further indeterminate additions.
+    def _reads(self, current: Configuration, position: int, cost_left: int) -> Iterator[Configuration]:
+        """Yields the configurations after one more read, whose cost is at most `cost_left` higher.
 
         If some read needs no addition, that is the only choice."""
-        event = self._timeline.returns[at]
-        value, done, used, cost, path, start = current
+        event = self._timeline.returns[position]
+        value, done, used, cost, path, initial = current
         waiting = [(bit, read, cast(int, read.call.output)) for bit, read in event.reads if not done & bit]
         for bit, read, target in waiting:
             if target == value:
-                yield Configuration(value, done | bit, used, cost, Step(path, at, read), start)
+                yield Configuration(value, done | bit, used, cost, Step(path, position, read), initial)
                 return
         if not waiting or not self._spend_work():
             return
@@ -270,29 +274,31 @@ class _Sweep:
         subsets = self._subsets_by_sum(event, done)
         for bit, read, target in waiting:
             for adds in subsets.get(target - value, ()):
-                yield Configuration(target, done | adds | bit, used, cost, Step(path, at, read, adds), start)
-        if spare <= 0 or cost == sum(event.supply):
+                yield Configuration(target, done | adds | bit, used, cost, Step(path, position, read, adds), initial)
+        if cost_left <= 0 or cost == sum(event.supply):  # no further indeterminate addition is allowed, or none exists
             return
         counts = zip(self._timeline.amounts, event.supply, used, strict=True)
         available = [(amount, invoked - taken) for amount, invoked, taken in counts if invoked > taken]
         for bit, read, target in waiting:
             for total, choices in subsets.items():
-                for amounts in self._sums(target - value - total, available, spare):
+                for amounts in self._sums(target - value - total, available, cost_left):
                     now_used = self._timeline.plus(used, amounts)
                     for adds in choices:
-                        step = Step(path, at, read, adds, amounts)
-                        yield Configuration(target, done | adds | bit, now_used, cost + len(amounts), step, start)
+                        step = Step(path, position, read, adds, amounts)
+                        yield Configuration(target, done | adds | bit, now_used, cost + len(amounts), step, initial)
 
     def _subsets_by_sum(self, event: _Return, done: int) -> dict[int, list[int]]:
         """Returns the subsets of the open additions that are not done, as bit sets by their sum."""
         adds = [(bit, _amount(add)) for bit, add in event.adds if not done & bit]
         key = sum(bit for bit, _ in adds)
         if key not in self._subsets:
-            subsets = [(0, 0)]
+            subsets = [(0, 0)]  # pairs of a sum and a bit set, beginning with the empty subset
             last_bit_of: dict[int, int] = {}
             for bit, amount in adds:
-                required = last_bit_of.get(amount, 0)  # equal amounts are taken in order of return
-                if self._spend_work(len(subsets) // 4):
+                # Equal amounts are taken in order of return. So an addition extends only the subsets that contain the
+                # previous addition of its amount, if there is one.
+                required = last_bit_of.get(amount, 0)
+                if self._spend_work(len(subsets) // 4):  # a unit of work stands for four subsets
                     subsets += [(total + amount, bits | bit) for total, bits in subsets if bits & required == required]
                 last_bit_of[amount] = bit
             by_sum = self._subsets[key] = {}
@@ -300,43 +306,44 @@ class _Sweep:
                 by_sum.setdefault(total, []).append(bits)
         return self._subsets[key]
 
-    def _sums(self, total: int, available: Sequence[tuple[int, int]], most: int) -> Iterator[Amounts]:
-        """Yields ways to make up `total` from at most `most` additions, given the (amount, count) pairs, largest first.
+    def _sums(self, total: int, available: Sequence[tuple[int, int]], cost_left: int) -> Iterator[Amounts]:
+        """Yields ways to make up `total` from at most `cost_left` indeterminate additions.
 
-        Ways in which a part sums to zero are not needed, and the obvious ones are skipped.
-        """
-        # The bounds of what the amounts from each position on can add up to.
+        `available` has (amount, count) pairs, largest magnitude first. Ways in which a part sums to zero are not
+        needed, so those with both an amount and its negative are skipped."""
+        # The bounds of what the amounts from each index on can add up to.
         lowest = _suffix_sums([min(0, amount * count) for amount, count in available])
         highest = _suffix_sums([max(0, amount * count) for amount, count in available])
-        # An entry has the sum that is still missing, the first position in `available` to use, and the amounts taken.
+        # An entry has the sum that is still missing, the first index in `available` to use, and the amounts taken.
         todo: list[tuple[int, int, Amounts]] = [(total, 0, ())] if total else []
         while todo and self._spend_work():
-            missing, start, taken = todo.pop()
-            room = most - len(taken)
-            for at, (amount, count) in enumerate(islice(available, start, None), start):
-                if abs(missing) > room * abs(amount) or not lowest[at] <= missing <= highest[at]:
+            missing, first_index, taken = todo.pop()
+            max_times = cost_left - len(taken)
+            for index, (amount, count) in enumerate(islice(available, first_index, None), first_index):
+                if abs(missing) > max_times * abs(amount) or not lowest[index] <= missing <= highest[index]:
                     break  # neither this amount nor the smaller ones can make up what is missing
                 if -amount in taken:
                     continue
-                for times in range(1, min(count, room) + 1):
+                for times in range(1, min(count, max_times) + 1):
                     if missing == times * amount:
                         yield taken + (amount,) * times
                         break
-                    if times < room and at + 1 < len(available):
-                        todo.append((missing - times * amount, at + 1, taken + (amount,) * times))
+                    if times < max_times and index + 1 < len(available):
+                        todo.append((missing - times * amount, index + 1, taken + (amount,) * times))
 
     def _spend_work(self, units: int = 1) -> bool:
         """Counts work. Returns False, and marks the sweep as truncated, if the current return has used up its share."""
         if self._work >= self._work_limit:
             self.truncated = True
             return False
-        if not self._work or self._work % CHECK_INTERVAL + units >= CHECK_INTERVAL:
+        # Check the time limit at the first unit, and whenever the work reaches another multiple of CHECK_INTERVAL.
+        if self._work == 0 or self._work % CHECK_INTERVAL + units >= CHECK_INTERVAL:
             self._budget.spend()
         self._work += units
         return True
 
     def _narrow(self, found: list[Configuration], event: _Return) -> list[Configuration]:
-        """Drops dominated configurations, and keeps those of the rest that use the fewest indeterminate additions."""
+        """Drops dominated configurations, and keeps the cheapest of the rest."""
         if len(found) == 1:
             return found
         reads = sum(bit for bit, _ in event.reads)
@@ -346,7 +353,7 @@ class _Sweep:
         variants: Counter[tuple[int, int]] = Counter()
         kept = []
         for each in found:
-            rivals = by_value.setdefault((each.start, each.value), [])
+            rivals = by_value.setdefault((each.initial, each.value), [])
             if any(_dominates(other, each, reads) for other in rivals[:MAX_COMPARED]):
                 continue
             variants[each.value, each.done] += 1
@@ -361,7 +368,7 @@ class _Sweep:
 
 def _scarcity(each: Configuration, event: _Return) -> float:
     """Returns a measure that is high if some amount is nearly used up."""
-    return sum([1 / (1 + sent - used) for sent, used in zip(event.supply, each.used, strict=True)])
+    return sum([1 / (1 + invoked - used) for invoked, used in zip(event.supply, each.used, strict=True)])
 
 
 def _restrictions(configuration: Configuration, reads: int) -> int:
@@ -370,7 +377,7 @@ def _restrictions(configuration: Configuration, reads: int) -> int:
 
 
 def _dominates(one: Configuration, other: Configuration, reads: int) -> bool:
-    """Returns True if `one` can do all that `other` can. Both must have the same start and value."""
+    """Returns True if `one` can do all that `other` can. Both must have the same `initial` and `value`."""
     if _restrictions(one, reads) & ~_restrictions(other, reads):
         return False
     return one.used == other.used or all(map(int.__le__, one.used, other.used))

@@ -58,6 +58,7 @@ class StaleByIndex:
     name: str = "stale-by-index"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
+        # A stale read may have any index, so this mode needs no check of its own.
         return _not_reported(self.name, recording) or _check(self.name, recording, lambda completed: iter(()))
 
 
@@ -72,12 +73,13 @@ def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> li
     found = [*_shared_indexes(indexed), *_global_regressions(indexed), *_real_time_violations(indexed)]
     if replay and len(indexed) == len(completed):
         all_steps = steps(operations)
-        if _repeated_unknown(all_steps) is None:
+        if _ambiguous_write(all_steps) is None:
             found += _replay(operations, all_steps)
     return found
 
 
 def _not_reported(name: str, recording: Recording) -> Result | None:
+    """Returns the result of a skipped check if some response has no log index, and otherwise None."""
     completed = [op for op in recording.history.operations if op.outcome is EventType.OK]
     unindexed = sum(op.log_index is None for op in completed)
     if not unindexed:
@@ -86,8 +88,8 @@ def _not_reported(name: str, recording: Recording) -> Result | None:
     return Result(checker=name, verdict=Verdict.VALID, algorithm=nothing)
 
 
-def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]], Iterator[Anomaly]]) -> Result:
-    """Runs the checks common to all read modes, plus the mode-specific check `reads`."""
+def _check(name: str, recording: Recording, check_reads: Callable[[Sequence[Operation]], Iterator[Anomaly]]) -> Result:
+    """Runs the checks common to all read modes, plus the mode-specific `check_reads`."""
     operations = recording.history.operations
     completed = [op for op in operations if op.outcome is EventType.OK]
     mismatches = list(false_mismatches(operations))  # these anomalies need no indexes
@@ -98,14 +100,14 @@ def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
         result.reason = f"{len(unindexed)} ok operations report no log index, the first at event {unindexed[0].invoked}"
         return result
     all_steps = steps(operations)
-    repeated = _repeated_unknown(all_steps)
-    if repeated is not None:
-        result.reason = f"an indeterminate write's value has several possible writers: {with_key(repeated.operation)}"
+    ambiguous = _ambiguous_write(all_steps)
+    if ambiguous is not None:
+        result.reason = f"an indeterminate write's value has several possible writers: {with_key(ambiguous.operation)}"
         return result
     result.anomalies = [
         *mismatches,
         *_shared_indexes(completed),
-        *reads(completed),
+        *check_reads(completed),
         *_real_time_violations(completed),
         *_replay(operations, all_steps),
     ]
@@ -113,7 +115,7 @@ def _check(name: str, recording: Recording, reads: Callable[[Sequence[Operation]
     return result
 
 
-def _repeated_unknown(all_steps: Sequence[Step]) -> Step | None:
+def _ambiguous_write(all_steps: Sequence[Step]) -> Step | None:
     """Finds an indeterminate write of the initial value, or of the same value as another indeterminate write."""
     seen: set[tuple[str | None, bytes | None]] = set()
     for step in all_steps:
@@ -136,9 +138,9 @@ def _is_entry(op: Operation) -> bool:
 
 
 def _shared_indexes(completed: Sequence[Operation]) -> Iterator[Anomaly]:
-    holders: dict[int, Operation] = {}
+    first_by_index: dict[int, Operation] = {}
     for op in filter(_is_entry, completed):
-        other = holders.setdefault(_required_index(op), op)
+        other = first_by_index.setdefault(_required_index(op), op)
         if other is not op:
             yield Anomaly(
                 kind="shared-index",
@@ -166,8 +168,8 @@ def _global_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
             yield _regression(op, before, "index-behind", f"log index {_required_index(before)} had been reported")
 
 
-def _regression(op: Operation, before: Operation, kind: str, known: str) -> Anomaly:
-    text = f"{with_key(op)}{_where(op)}, at log index {_required_index(op)}, after {known}: {with_key(before)}"
+def _regression(op: Operation, before: Operation, kind: str, earlier_fact: str) -> Anomaly:
+    text = f"{with_key(op)}{_where(op)}, at log index {_required_index(op)}, after {earlier_fact}: {with_key(before)}"
     return Anomaly(kind=kind, key=op.key, operations=[before.invoked, op.invoked], text=text)
 
 
@@ -238,7 +240,7 @@ def _replay_key(
         (step for step in certain if step.writes is not None), key=lambda step: _required_index(step.operation)
     )
     write_indexes = [_required_index(step.operation) for step in placed]
-    unknown = {step.writes: step for step in key_steps if step.operation.outcome is not EventType.OK}
+    indeterminate = {step.writes: step for step in key_steps if step.operation.outcome is not EventType.OK}
     observations = [_observation(step) for step in certain if step.reads is not None]
     above, holder = 0, None
     for observation in sorted(observations, key=lambda observation: observation.index):
@@ -247,38 +249,38 @@ def _replay_key(
             above, holder = write_indexes[position], placed[position]
         if observation.value == (INITIAL if holder is None else holder.writes):
             above = max(above, observation.index)
-        elif observation.value in unknown:
-            chain = _written_since(observation, holder, unknown)
+        elif observation.value in indeterminate:
+            chain = _written_since(observation, holder, indeterminate)
             if chain is None:
-                yield _wrong_value(observation, holder, unknown.pop(observation.value))
+                yield _wrong_value(observation, holder, indeterminate.pop(observation.value))
                 continue
             windows += _windows(chain, observation, above, seen_before)
             above, holder = observation.index, chain[-1]
             for write in chain:
-                del unknown[write.writes]
+                del indeterminate[write.writes]
         else:
             yield _wrong_value(observation, holder)
 
 
 def _written_since(
-    observation: _Observation, holder: Step | None, unknown: dict[bytes | None, Step]
+    observation: _Observation, holder: Step | None, indeterminate: dict[bytes | None, Step]
 ) -> list[Step] | None:
     """Returns the chain of indeterminate writes from `holder` to the observed value, or None if there is none."""
     current = INITIAL if holder is None else holder.writes
-    chain = [unknown[observation.value]]
+    chain = [indeterminate[observation.value]]
     while (expected := chain[0].reads) is not None and expected != current:
-        if expected not in unknown or unknown[expected] in chain:
+        if expected not in indeterminate or indeterminate[expected] in chain:
             return None
-        chain.insert(0, unknown[expected])
+        chain.insert(0, indeterminate[expected])
     return chain
 
 
 def _windows(
     chain: Sequence[Step], observation: _Observation, above: int, seen_before: dict[int, Operation]
 ) -> Iterator[Window]:
-    """Yields a range of possible log indexes for each write in a chain, such that earliest-deadline-first assignment
-    keeps their order.
-    """
+    """Yields the range of possible log indexes for each write in a chain.
+
+    Each range starts and ends at least one index after the previous one, so `assign_indexes` keeps their order."""
     for number, write in enumerate(chain, 1):
         highest = seen_before.get(write.operation.invoked)
         above = max(above, _required_index(highest)) if highest is not None else above
@@ -293,8 +295,8 @@ def _observation(step: Step) -> _Observation:
     return _Observation(index if step.writes is None else index - 1, step.reads, step)
 
 
-def _wrong_value(observation: _Observation, holder: Step | None, unknown: Step | None = None) -> Anomaly:
-    """Describes a wrong read. `unknown` is a compare-and-set to that value that cannot have matched."""
+def _wrong_value(observation: _Observation, holder: Step | None, impossible_cas: Step | None = None) -> Anomaly:
+    """Describes a wrong read. `impossible_cas` is a compare-and-set to that value that cannot have matched."""
     op = observation.step.operation
     # A matching compare-and-set observes the state below its entry, but is known everywhere by the entry's index.
     below = "below" if observation.step.writes is not None else "at or below"
@@ -305,11 +307,11 @@ def _wrong_value(observation: _Observation, holder: Step | None, unknown: Step |
         explanation = f"the last write to it {below} that index was at log index {index}: {with_key(holder.operation)}"
     else:
         explanation = f"a read {below} that index had already seen a later value: {with_key(holder.operation)}"
-    if unknown is not None:
-        explanation = f"its only possible writer is this: {with_key(unknown.operation)}; and {explanation}"
-    named = [step.operation.invoked for step in (observation.step, holder, unknown) if step is not None]
+    if impossible_cas is not None:
+        explanation = f"its only possible writer is this: {with_key(impossible_cas.operation)}; and {explanation}"
+    named = [step.operation.invoked for step in (observation.step, holder, impossible_cas) if step is not None]
     return Anomaly(
-        kind="stale-read" if op.f in READS and unknown is None else "wrong-value",
+        kind="stale-read" if op.f in READS and impossible_cas is None else "wrong-value",
         key=op.key,
         operations=sorted(named),
         text=f"{with_key(op)}{_where(op)} at log index {_required_index(op)}, but {explanation}",

@@ -147,7 +147,7 @@ class Downtime:
             return not (self.heal_failed and self.was_repaired_before(exited))
         if self.graceful and exited.code in _PROGRAM_ERRORS:
             return False
-        return self.healing is None or exited.started <= self.healing
+        return self.healing is None or exited.started <= self.healing  # a process that the healing started must stay up
 
     def was_repaired_before(self, exited: ServerExit) -> bool:
         """Returns whether this fault only impaired a disk, and was being healed before the process started."""
@@ -169,9 +169,9 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
     """Returns the periods of the faults, and of the final restart, that can make a server exit."""
     events = [event for event in nemesis if isinstance(event.value, dict)]
     faults = fault_intervals(events, FaultInterval)
-    never_healed = any(event.f == HEAL and event.type is EventType.FAIL for event in events)
+    final_heal_failed = any(event.f == HEAL and event.type is EventType.FAIL for event in events)
     periods = [
-        _downtime(fault, never_healed)
+        _downtime(fault, final_heal_failed)
         for fault in faults
         if effects_of(fault.recorded[0]) & (CRASHES | MAKES_SERVERS_QUIT)
     ]
@@ -180,8 +180,8 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
     return periods
 
 
-def _downtime(fault: FaultInterval, never_healed: bool) -> Downtime:
-    """Returns a fault's period. `never_healed` is true if the final heal of all faults failed."""
+def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
+    """Returns a fault's period. The final heal is the one that ends all faults after the main phase."""
     request = fault.recorded[0]
     targets, effects = request.value.get("targets", ()), effects_of(request)
     heals = [event for event in fault.recorded if event.value.get("action") == "end"]
@@ -190,7 +190,7 @@ def _downtime(fault: FaultInterval, never_healed: bool) -> Downtime:
     if heals and heals[-1].type is EventType.OK:
         end = heals[-1].time
     elif fault.begun is not None and fault.begun.type is EventType.FAIL:  # a failed injection is undone at once
-        if never_healed and not effects & MAKES_SERVERS_QUIT:
+        if final_heal_failed and not effects & MAKES_SERVERS_QUIT:
             # The injection may have failed because there was nothing to kill: the server was exiting at every start.
             # Such exits are crashes, so the period counts as one whose healing failed.
             return Downtime(
@@ -230,11 +230,12 @@ def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
     is therefore a crash only if the attempts run out."""
     covering = [period for period in periods if period.covers(exited)]
     attempts_ran_out = any(period.heal_failed for period in covering)
+    # If the server never came back, a disk fault that was repaired before this process started is no excuse.
     excuses = [period for period in covering if not (attempts_ran_out and period.was_repaired_before(exited))]
     if exited.expected or any(period.caused(exited) for period in excuses):
         return False
     may_be_failed_start = bool(covering) and not exited.signalled
-    return not may_be_failed_start or attempts_ran_out
+    return attempts_ran_out or not may_be_failed_start
 
 
 def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
@@ -261,7 +262,9 @@ def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
 
 
 def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:
-    """Names the node's last change of version, or else the last fault that hit it just before the exit."""
+    """Names the node's last change of version, or else the last fault that hit it just before the exit.
+
+    The result continues the sentence "n1 exited with code 1", as in " during the pause at 3.0 s". It may be empty."""
     if upgrade := _after_upgrade(exited, nemesis):
         return upgrade
     faults = (each for each in fault_intervals(nemesis, FaultInterval) if exited.node in each.names("targets"))
@@ -332,6 +335,7 @@ def _most_varied(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
 
 
 def _why_no_crash(exited: ServerExit) -> str:
+    """Returns the start of a warning, which `ServerExit.describe` continues with "at 3.000 s: ..."."""
     if (faulty := exited.faulty_dependencies) is None:
         return "A server exited by design" if exited.expected else "A restart failed and was repeated"
     occasion = f"after a fault on {' and '.join(faulty)}" if faulty else "during startup"

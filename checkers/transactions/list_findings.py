@@ -13,6 +13,8 @@
 
 Each function selects the anomalies of one kind with array operations, and describes only the first few. A *step* is an
 index into the arrays of `Table` (transaction_table.py), and a *read* one into those of `Lists` (list_version_order.py).
+A read `agrees` if it is a prefix of its key's `longest` read, and `common` is the length of the prefix that the two
+share. A key is `clean` if all its reads agree and have no duplicates, and `trusted` is the length up to which they do.
 """
 
 from __future__ import annotations
@@ -81,8 +83,9 @@ def _describe_divergence(lists: Lists, read: int) -> Example:
 
 
 def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
-    """Returns the pairs of a transaction's consecutive appends to a key of which a read shows the second, but not the
-    first before it."""
+    """Returns the pairs of appends that a transaction made to one key in a row, but that a read contradicts.
+
+    The read shows the second append, and either lacks the first or shows it later."""
     table = lists.table
     appends = table.by_key[table.writes[table.by_key] & lists.happened[table.txn[table.by_key]]]
     first, second = appends[:-1], appends[1:]
@@ -113,9 +116,9 @@ def _aborted(lists: Lists) -> list[AnomalyCount]:
     # `lists` has the elements only of each key's longest read, and of the reads that diverge from it. Any other read
     # contains a failed element if its common prefix with the longest read includes the first one.
     in_longest = readers == lists.longest[lists.key[readers]]
-    first_failed = np.full(len(table.keys), len(lists.elements))
-    np.minimum.at(first_failed, lists.key[readers[in_longest]], lists.element_position[failed[in_longest]])
-    contains_failed = lists.common > first_failed[lists.key]
+    first_failed_position = np.full(len(table.keys), len(lists.elements))  # by key; beyond any list if none failed
+    np.minimum.at(first_failed_position, lists.key[readers[in_longest]], lists.element_position[failed[in_longest]])
+    contains_failed = lists.common > first_failed_position[lists.key]
     contains_failed[readers] = True
     reads = np.flatnonzero(contains_failed)
     return finding(table, "G1a", len(reads), map(partial(_describe_aborted, lists), reads))

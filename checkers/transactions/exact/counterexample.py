@@ -27,7 +27,7 @@ class Counterexample:
     def __init__(self, violation: Violation, table: Table) -> None:
         self._violation, self._table = violation, table
         self._problem, self._graph = violation.problem, violation.graph
-        self._lists = self._problem.append_order is not None
+        self._has_lists = self._problem.append_order is not None
         cycle = [edge for edge in violation.cycle or () if edge.type != INTERNAL]
         first = min(range(len(cycle)), key=lambda index: cycle[index].source, default=0)
         self._cycle = cycle[first:] + cycle[:first]
@@ -38,24 +38,24 @@ class Counterexample:
 
     def to_anomaly(self) -> Anomaly:
         operations = [self._table.operations[self._problem.rows[txn]] for txn in self._names]
-        boxes, proof = nodes(operations), self._graph.proof(self._cycle)
-        details: dict[str, Any] = {"nodes": boxes, "minimal": self._violation.minimal}
+        drawn_nodes, proof = nodes(operations), self._graph.proof(self._cycle)
+        details: dict[str, Any] = {"nodes": drawn_nodes, "minimal": self._violation.minimal}
         if self._cycle:
             edges, size = [self._edge_details(edge) for edge in self._cycle], len(self._members)
-            details |= {"nodes": boxes[:size], "edges": edges, "shown_by": boxes[size:]}
+            details |= {"nodes": drawn_nodes[:size], "edges": edges, "shown_by": drawn_nodes[size:]}
             text = f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself"
             # The proof starts with the cycle's own edges. The rest are those from which they were inferred.
-            if lemmas := [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]:
-                text += f". This uses: {join_limited(lemmas, MAX_LISTED)}"
+            if inferences := [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]:
+                text += f". This uses: {join_limited(inferences, MAX_LISTED)}"
         else:
-            text = self._describe_cases()
+            text = self._describe_without_cycle()
         keys = {edge.key for edge in self._cycle if edge.key is not None}
         more = f"; and {len(operations) - MAX_LISTED} more" if len(operations) > MAX_LISTED else ""
         return Anomaly(
             kind=self._kind(proof),
             text=f"{text}. {fmt.legend(operations[:MAX_LISTED])}{more}",
             operations=sorted(operation.invoked for operation in operations),
-            key=self._key(keys.pop()) if len(keys) == 1 else None,
+            key=self._key_name(keys.pop()) if len(keys) == 1 else None,
             details={"brief": text, **details},
         )
 
@@ -73,64 +73,66 @@ class Counterexample:
                 return False
         return bool(self._cycle) and _count_rw(self._cycle) <= 1
 
-    def _describe_cases(self) -> str:
+    def _describe_without_cycle(self) -> str:
         keys = [key for key, writers in self._problem.writers.items() if len(writers) > 1]
-        reads = [self._read(read) for read in self._problem.reads if read.key in self._problem.writers]
+        reads = [self._describe_read(read) for read in self._problem.reads if read.key in self._problem.writers]
         return (
-            f"every order of the writes to {', '.join(map(self._key, keys[:MAX_LISTED])) or 'these keys'} creates a "
-            f"cycle that {self._violation.model} forbids, given these reads: {join_limited(reads, MAX_LISTED)}"
+            f"every order of the writes to {', '.join(map(self._key_name, keys[:MAX_LISTED])) or 'these keys'} creates "
+            f"a cycle that {self._violation.model} forbids, given these reads: {join_limited(reads, MAX_LISTED)}"
         )
 
     def _edge_details(self, edge: Edge) -> dict[str, Any]:
         source, target = (self._names[txn] for txn in self._ends(edge))
-        key = None if edge.key is None else self._key(edge.key)
+        key = None if edge.key is None else self._key_name(edge.key)
         return {"from": source, "to": target, "type": edge.type, "key": key, "text": self._justify(edge)}
 
     def _justify(self, edge: Edge) -> str:
         """Describes an ordering edge and, if it was inferred, the path from which it follows."""
-        statement = self._state(edge)
+        statement = self._describe_edge(edge)
         if edge.premise is None:
             return statement
-        path = ", and ".join(self._state(each) for each in self._graph.premises(edge) if each.type != INTERNAL)
+        path = ", and ".join(self._describe_edge(each) for each in self._graph.premises(edge) if each.type != INTERNAL)
         first, last = (self._names[node // self._graph.width] for node in edge.premise)
         if edge.read is None:
             return f"{statement} (writers of one key cannot overlap, and {first} began before {last} committed: {path})"
         if edge.type == "rw":
             return f"{statement} ({first} wrote the value that was read, and precedes {last}: {path})"
-        return f"{statement} ({self._read(edge.read)}, and comes after {first}: {path})"
+        return f"{statement} ({self._describe_read(edge.read)}, and comes after {first}: {path})"
 
-    def _state(self, edge: Edge) -> str:
+    def _describe_edge(self, edge: Edge) -> str:
         source, target = self._ends(edge)
         first, second = self._names[source], self._names[target]
         if edge.type == "process":
             return f"process {self._problem.process[source]} completed {first} before it began {second}"
-        if edge.key is None:
+        if edge.key is None:  # a real-time edge
             return f"{first} had returned before {second} was invoked"
         if edge.type == "wr":
-            return f"{self._write(source, edge.key)}, which {second} read"
+            return f"{self._describe_write(source, edge.key)}, which {second} read"
         if edge.type == "rw":
             assert edge.read is not None
-            return f"{self._read(edge.read)} before {self._write(target, edge.key)}"
-        evidence = f" ({self._read(edge.read)})" if edge.read and not edge.premise else ""
-        return f"{self._write(source, edge.key)} before {self._write(target, edge.key)}{evidence}"
+            return f"{self._describe_read(edge.read)} before {self._describe_write(target, edge.key)}"
+        evidence = f" ({self._describe_read(edge.read)})" if edge.read and not edge.premise else ""
+        return f"{self._describe_write(source, edge.key)} before {self._describe_write(target, edge.key)}{evidence}"
 
-    def _read(self, read: Read) -> str:
+    def _describe_read(self, read: Read) -> str:
         value = self._table.steps[read.step][2]
-        text = fmt.read_result(value or []) if self._lists else fmt.value(value)
-        initial = " (its initial state)" if read.writer == INITIAL and not self._lists else ""
-        return f"{self._names[read.txn]} read {self._key(read.key)} as {text}{initial}"
+        text = fmt.read_result(value or []) if self._has_lists else fmt.value(value)
+        initial = " (its initial state)" if read.writer == INITIAL and not self._has_lists else ""
+        return f"{self._names[read.txn]} read {self._key_name(read.key)} as {text}{initial}"
 
-    def _write(self, txn: int, key: int) -> str:
+    def _describe_write(self, txn: int, key: int) -> str:
         table, row = self._table, self._problem.rows[txn]
         steps = range(table.first[row], table.first[row + 1])
         value = fmt.value(next(table.steps[at][2] for at in steps if table.final[at] and table.key[at] == key))
-        action = f"appended {value} to {self._key(key)}" if self._lists else f"set {self._key(key)} to {value}"
+        name = self._key_name(key)
+        action = f"appended {value} to {name}" if self._has_lists else f"set {name} to {value}"
         return f"{self._names[txn]} {action}"
 
-    def _key(self, key: int) -> str:
+    def _key_name(self, key: int) -> str:
         return fmt.name(self._table.keys[key])
 
     def _ends(self, edge: Edge) -> tuple[int, int]:
+        """Returns the transactions that an edge connects."""
         return edge.source // self._graph.width, edge.target // self._graph.width
 
 
