@@ -10,7 +10,8 @@ services have arbitrary names, so what counts here is who needs whom, and who pu
     program  anything else: the application's own services, and its web servers
 
 Jobs, tools and unrelated programs are *outsiders*, which get no faults. A service *needs* another if it depends on it
-or names it in its settings (roles.py). The programs that need a service are its *callers*.
+or names it in its settings (roles.py). The programs that need a service are its *callers*. An image's *vendor* is its
+namespace, such as "grafana" in grafana/loki. A *page* is a program that only serves web pages.
 """
 
 from __future__ import annotations
@@ -61,8 +62,9 @@ class Rank(NamedTuple):
     is_gateway: bool
     """True if it is named a gateway. One often finds its services in a registry, so `services_behind` is too low."""
     is_outermost: bool
-    """True if no other program with a port calls it."""
+    """True if no other program with a port calls it, except for pages."""
     services_behind: int
+    """How many services it needs, directly or indirectly."""
 
 
 class Stack:
@@ -81,12 +83,14 @@ class Stack:
         needed = [self._services[other] for other in self._needs[name]]
         if not software.name or is_tool_image(service):
             return False
-        if software.tier == Tier.PROXY:
+        if software.tier == Tier.PROXY:  # only a database proxy, such as pgbouncer, has a known port; nginx has none
             return bool(software.port) and any(recognise(other).tier == Tier.STORE for other in needed)
         # A service such as "kafka-consumer" is only named after a server that it needs. It is no store, because it has
         # neither that server's port nor that server's image.
         server_images = [repository(other) for other in needed if recognise(other) == software]
-        return not server_images or software.port in service.ports or repository(service) in server_images
+        if not server_images:
+            return True
+        return software.port in service.ports or repository(service) in server_images
 
     def _find_jobs(self) -> dict[str, str]:
         """Returns the jobs, each with its description."""
@@ -102,7 +106,8 @@ class Stack:
             return True
         # A store's image may also run its command-line client against that store.
         runs_store_client = name in self.stores and program(service) and self._shares_image(name, self._needs[name])
-        return bool(runs_store_client) and not any(name in needed for needed in self._needs.values())
+        is_needed = any(name in needed for needed in self._needs.values())
+        return bool(runs_store_client) and not is_needed
 
     def _find_tools(self) -> dict[str, str]:
         """Returns the tools, each with its description.
@@ -114,7 +119,8 @@ class Stack:
         descriptions = {}
         for name in tools:
             service = self._services[name]
-            if vendor(service) not in own_vendors or "flower" in arguments(service):  # Celery's dashboard, in any image
+            is_celery_dashboard = "flower" in arguments(service)  # it runs from the application's own image
+            if vendor(service) not in own_vendors or is_celery_dashboard:
                 descriptions[name] = "a tool"
             elif not self._needs[name] & self.stores:
                 descriptions[name] = "a tool (guess)"
@@ -141,27 +147,32 @@ class Stack:
 
     def is_application(self) -> bool:
         """Returns True for an application's file, and False for a cluster's, even one with a viewer or a client."""
+        # Proxies, and services that share another's network, occur in both kinds of file.
         programs = [name for name in self._programs if not self._is_proxy(name) and not self._services[name].network_of]
         if not self._are_central(programs):
             return False
-        stores = {recognise(self._services[name]) for name in self.stores - self._jobs.keys()}
-        databases = {store.name for store in stores if store.tier == Tier.STORE}
+        store_software = {recognise(self._services[name]) for name in self.stores - self._jobs.keys()}
+        databases = {software.name for software in store_software if software.tier == Tier.STORE}
         roles = self.roles().values()
-        # Such tiers, like TiKV or mongos, exist only in a cluster.
-        has_cluster_tiers = any(store.tier in (Tier.INTERNAL, Tier.FRONT) for store in stores)
+
+        # Case 1: the file has a cluster of stores. It takes several programs and databases to outweigh that.
+        # Internal and front tiers, like TiKV or mongos, exist only in a cluster.
+        has_cluster_tiers = any(software.tier in (Tier.INTERNAL, Tier.FRONT) for software in store_software)
         if has_cluster_tiers or any(map(self._is_replicated_store, roles)):
-            # The file has a cluster of stores. It takes several programs and databases to outweigh that.
             one_per_role = [names[0] for names in roles]
             store_users = [name for name in one_per_role if name in programs and self._needs[name] & self.stores]
             return len(store_users) > 1 and len(databases) > 1
-        # Replicated programs are a cluster of unknown software, unless they use a database and ignore each other.
-        groups = group_services(self._services).values()
-        replicas = [names for names in groups if len(names) > 1 and names[0] in programs]
-        if replicas:
-            return bool(databases) and not any(map(self._list_each_other, replicas))
-        if stores:
+
+        # Case 2: replicated programs are a cluster of unknown software, unless they use a database and ignore each
+        # other. They are grouped here as they would be in a cluster's file.
+        cluster_roles = group_services(self._services).values()
+        replicated_programs = [names for names in cluster_roles if len(names) > 1 and names[0] in programs]
+        if replicated_programs:
+            return bool(databases) and not any(map(self._list_each_other, replicated_programs))
+
+        # Case 3: nothing is replicated. An application then has a store, or else a build and no image twice.
+        if store_software:
             return True
-        # Without a store, an application has at least one service that the file builds, and no image twice.
         is_built = any(self._services[name].build for name in programs)
         return is_built and not any(self._shares_image(name, programs) for name in programs)
 
@@ -190,14 +201,16 @@ class Stack:
         if one.name not in self.stores or other.name not in self.stores:
             is_same_program = repository(one) == repository(other) and program(one) == program(other)
             return is_same_program and has_same_name(one.name, other.name)
+        # Two stores must also be connected: by their names, by needing each other, or by a setting that lists both.
         are_linked = one.name in self._needs[other.name] or other.name in self._needs[one.name]
         is_related = has_same_name(one.name, other.name) or are_linked
         return are_alike(one, other) and (is_related or self._are_listed_together(one, other))
 
     def _are_listed_together(self, one: Service, other: Service) -> bool:
         """Returns True if one setting, such as a connection string, names both."""
-        lists = [set(re.findall(r"[\w.-]+", value)) for each in self._services.values() for _, value in settings(each)]
-        return any(hosts & one.host_names and hosts & other.host_names for hosts in lists)
+        values = [value for service in self._services.values() for _, value in settings(service)]
+        words_by_value = [set(re.findall(r"[\w.-]+", value)) for value in values]
+        return any(found & one.host_names and found & other.host_names for found in words_by_value)
 
     def outsiders(self, unsupported: Collection[str]) -> dict[str, str]:
         """Returns the services that get no faults, each with the reason. The `unsupported` ones cannot run."""
@@ -211,7 +224,10 @@ class Stack:
         is_unrelated = not (self._needs[name] or self._callers(name) or self._is_own_code(name))
         if can_run:
             return is_unrelated and not self._keeps_running(name)
-        return is_unrelated or self._is_proxy(name) or not (self._has_port(name) or self._callers(name))
+        return is_unrelated or self._is_proxy(name) or not self._may_be_called(name)
+
+    def _may_be_called(self, name: str) -> bool:
+        return self._has_port(name) or bool(self._callers(name))
 
     def _callers(self, name: str) -> list[str]:
         return [other for other in self._programs if name in self._needs[other]]
@@ -219,7 +235,7 @@ class Stack:
     def may_be_outsider(self, name: str) -> bool:
         """Returns True if a service could as well be a job or an unknown tool."""
         if name in self.stores:  # a store's image may also run a command, or only hold a volume
-            return bool(program(self._services[name])) and not (self._has_port(name) or self._callers(name))
+            return bool(program(self._services[name])) and not self._may_be_called(name)
         if any(map(self._is_own_code, self._callers(name))):
             # The application calls it, so it is in doubt only if it is a third party's image that needs nothing.
             return not (self._is_own_code(name) or self._needs[name])
@@ -227,17 +243,21 @@ class Stack:
         return not is_surely_a_part
 
     def client_service(self, among: Collection[str]) -> tuple[str, bool] | None:
-        """Returns the service that clients call, and whether it is the only plausible one."""
+        """Returns the program that clients call, and whether that is certain, or None if `among` has no program.
+
+        It is certain only for the sole plausible one, and only if that is the application's own code or a proxy."""
         ranks = {name: self._rank(name) for name in self._programs if name in among}
         if not ranks:
             return None
         best = max(ranks, key=ranks.__getitem__)
         plausible = [name for name, rank in ranks.items() if rank.is_not_only_called and self._services[name].published]
-        return best, plausible == [best] and (self._is_own_code(best) or self._is_proxy(best))
+        is_certain = plausible == [best] and (self._is_own_code(best) or self._is_proxy(best))
+        return best, is_certain
 
     def _rank(self, name: str) -> Rank:
         behind = self._services_behind(name)
-        # Callers without a port do not count: a worker often waits for the web service, which migrates the database.
+        # Pages do not count as callers here, and neither do those without a port: a worker often waits for the web
+        # service, only because that migrates the database.
         is_outermost = not any(self._has_port(other) and not self._is_page(other) for other in self._callers(name))
         return Rank(
             is_not_only_called=is_outermost or bool(behind),
@@ -262,7 +282,8 @@ class Stack:
             return False
         apis = [self._services[other] for other in self._programs if other != name and self._needs[other]]
         api_ports = {port for api in apis for port in api.published}
-        if _PAGE_NAME.search(" ".join(words(name))):
+        if _PAGE_NAME.search(" ".join(words(name))):  # a name such as "frontend" is enough if there is an API
             return bool(api_ports)
+        # Otherwise its settings must name an API's published port on localhost, which is how a browser reaches it.
         text = " ".join(value for _, value in settings(self._services[name]))
         return any(int(port) in api_ports for port in re.findall(r"(?:localhost|127\.0\.0\.1):(\d+)", text))

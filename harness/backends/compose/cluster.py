@@ -56,6 +56,7 @@ MAX_CANDIDATE_PORTS: Final = 8
 _HOLDER_CAPABILITIES: Final = ("KILL", "CHOWN", "FOWNER", "FSETID", "DAC_OVERRIDE", "SYS_PTRACE")
 """The holder inspects and signals processes, and copies files, that belong to other users."""
 _REMOVE_DATA: Final = '[ ! -d "$0" ] || { find "$0" -mindepth 1 -delete && sync "$0"; }'
+"""Empties the directory that is given as $0, if it exists."""
 _HOST_NAMES: Final = ("localhost", "127.0.0.1", "host.docker.internal")
 
 _LONG_RUNNING: Final[dict[str, set[str]]] = {}
@@ -117,6 +118,7 @@ class ComposeCluster(DockerCluster):
         self._failed_logs: dict[str, bytes] | None = None
         """The logs after a failed start, which removes the containers."""
         self._main_ports = {node.name: self._main_port(node) for node in self._topology}
+        """For each node, but no supporting service, the container port that clients connect to."""
         self._candidates: dict[str, list[int]] = {}
         """By node, the ports on which to try the client. It is empty if the user has said where clients connect."""
         if probe is not None and not any(entry.clients for entry in project.selected.values()):
@@ -197,7 +199,9 @@ class ComposeCluster(DockerCluster):
         service = replace(self._project.services[name], platform=None, stop_signal=None)
         holder = ServiceContainer(self.client, self._resource_name(name), service, image)
         if name not in self._project.nodes:
-            spec = ContainerSpec(["sleep", "infinity"], {}, [], {"cap_add": ["NET_ADMIN", "NET_RAW"]})
+            spec = ContainerSpec(
+                ["sleep", "infinity"], environment={}, mounts=[], host_options={"cap_add": ["NET_ADMIN", "NET_RAW"]}
+            )
             await holder.create(self._connect_to_network(name, spec), self._labels)
             await holder.start()
         await outbound.block(holder)
@@ -243,12 +247,18 @@ class ComposeCluster(DockerCluster):
         long_running = _LONG_RUNNING.setdefault(str(project.path), set())
         # How long to wait for each job: briefly for a service that may be one, and longer for one that certainly is.
         undecided = [name for name in project.supporting if name not in long_running]
-        jobs = {name: LONG_TIMEOUT_S for name in undecided if may_be_job(name, project.services, nodes)}
-        jobs |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
+        job_timeouts_s = {name: LONG_TIMEOUT_S for name in undecided if may_be_job(name, project.services, nodes)}
+        job_timeouts_s |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
         doubtful = doubtful_nodes(project, self._topology) if self._probe else set()
         may_finish = {name for name in doubtful if not project.services[name].restart_policy.on_success}
         startup = Startup(
-            self._containers, nodes, timeout_s, self._on_start, jobs=jobs, doubtful=may_finish, notify=self._notify
+            self._containers,
+            nodes,
+            timeout_s,
+            self._on_start,
+            jobs=job_timeouts_s,
+            doubtful=may_finish,
+            notify=self._notify,
         )
         try:
             async with asyncio.TaskGroup() as tasks:
@@ -269,18 +279,19 @@ class ComposeCluster(DockerCluster):
         A restart of the node then waits for those ports."""
         if node.name not in self._topology.supporting_nodes:
             return node
-        known = find_ports(self._project, node.name)
+        in_file = find_ports(self._project, node.name)
         sockets = await read_sockets(node)
-        in_file = {*known.listed, *known.configured, *known.internal, known.default}
-        ports = sorted((sockets.listening | sockets.loopback) & in_file)
+        expected = {*in_file.listed, *in_file.configured, *in_file.internal, in_file.default}
+        ports = sorted((sockets.listening | sockets.loopback) & expected)
         return replace(node, layout=replace(node.layout, supporting_ports=tuple(ports)))
 
     async def _prepare_launcher(self) -> None:
         """Prepares the launcher that skews the services' clocks (server_process.py), or disables clock skew."""
         if not self._skewed:
             return
-        holder = await in_thread(lambda: self.client.images.get(self._image).attrs)
-        if reason := server_process.why_unsupported({name: self._images[name] for name in self._project.nodes}, holder):
+        holder_image = await in_thread(lambda: self.client.images.get(self._image).attrs)
+        service_images = {name: self._images[name] for name in self._project.nodes}
+        if reason := server_process.why_unsupported(service_images, holder_image):
             self._nodes = await self._clocks.unavailable(reason).install(self._nodes)
         else:
             await gather_all(
@@ -311,10 +322,10 @@ class ComposeCluster(DockerCluster):
         project = self._project
         supporting = f"; supporting services: {', '.join(project.supporting)}" if project.supporting else ""
         self._notify(f"nodes: {', '.join(project.nodes)}{supporting}")
-        guess = any(node.connection_guessed for node in self._topology)
-        if guess or not all(node.clients for node in self._topology):
+        is_guess = any(node.connection_guessed for node in self._topology)
+        if is_guess or not all(node.clients for node in self._topology):
             addresses = ", ".join(f"{name}:{self._main_ports[name]}" for name in self._topology.client_nodes)
-            self._notify(f"clients connect to {addresses}{' (a guess, to be checked)' if guess else ''}")
+            self._notify(f"clients connect to {addresses}{' (a guess, to be checked)' if is_guess else ''}")
         pinned = {entry.port for entry in project.selected.values() if entry.port}
         declared = self._traits.client_ports
         if pinned and declared and pinned.isdisjoint(declared):
@@ -430,7 +441,8 @@ class ComposeCluster(DockerCluster):
             service, image = self._project.services[name], self._images[name]
             seed = ServiceContainer(self.client, self._resource_name(f"{name}.seed"), service, image)
             mounts = self._volumes.mounts(name, on_disk=False)
-            await seed.create(ContainerSpec(["unused"], {}, mounts, {"network_mode": "none"}), self._labels)
+            spec = ContainerSpec(argv=["unused"], environment={}, mounts=mounts, host_options={"network_mode": "none"})
+            await seed.create(spec, self._labels)
             await seed.call("copy files to", partial(self._volumes.copy_directories, self.client, name, seed.name))
 
     async def _create(self, name: str) -> None:
@@ -502,10 +514,11 @@ class ComposeCluster(DockerCluster):
         """Returns the ports on which the client may turn out to work, best first."""
         if self._traits.client_ports:
             return [node.client_ports[0] if node.client_ports else self._traits.client_ports[0]]
-        known = find_ports(self._project, node.name)
+        in_file = find_ports(self._project, node.name)
         exposed = self._images[node.name]["Config"].get("ExposedPorts") or ()
         from_image = sorted(int(port.removesuffix("/tcp")) for port in exposed if port.endswith("/tcp"))
-        ports = dict.fromkeys([*node.client_ports, *known.candidates, *known.listed, *known.configured, *from_image])
+        from_file = [*in_file.candidates, *in_file.listed, *in_file.configured]
+        ports = dict.fromkeys([*node.client_ports, *from_file, *from_image])
         return [port for port in ports if port not in (*node.peer_ports, SSH_PORT)][:MAX_CANDIDATE_PORTS]
 
     def _client_ports(self, name: str) -> list[int]:
@@ -517,7 +530,9 @@ class ComposeCluster(DockerCluster):
         if len(ports) > MAX_PUBLISHED_PORTS:
             raise BadInput(f"Service {name} lists {len(ports)} ports; the limit is {MAX_PUBLISHED_PORTS}.")
         ports.update(self._candidates.get(name, ()))
-        return sorted(ports - {SSH_PORT} if name in self._main_ports else ports)
+        if name in self._main_ports:  # a holder publishes its SSH port anyway
+            ports.discard(SSH_PORT)
+        return sorted(ports)
 
     def _host_port_routes(self) -> Iterator[tuple[Address, Address]]:
         """Returns routes from the compose file's host ports to this run's containers.

@@ -54,6 +54,7 @@ class Observer:
         self._guess = {name: self.nodes[name].layout.client_port for name in self.topology.client_nodes}
         """The port that each node is believed to serve clients on."""
         self._is_guess_weak = any(node.connection_guessed for node in self.topology)
+        """True if the file leaves it uncertain which nodes or ports clients connect to."""
         self._doubtful = doubtful_nodes(self.project, self.topology)
         """The nodes that may turn out to be jobs or tools."""
         self._groups: dict[tuple[str, str], list[str]] = {}
@@ -63,7 +64,7 @@ class Observer:
         self._sockets = dict.fromkeys(self.nodes, Sockets())
         self._results: dict[tuple[str, int], ProbeResult] = {}
         """The latest result of probing each node and port."""
-        self._exits: dict[str, int | None] = {}
+        self._exit_codes: dict[str, int | None] = {}
         """Each node's exit code. It is None while the node runs, and for a node that cannot be a job."""
 
     async def check(self, startup: Startup) -> None:
@@ -73,9 +74,9 @@ class Observer:
         await startup.wait_started()
         await self._watch(startup)
         outsiders = dict.fromkeys(self._jobs(), "a job, which exited with code 0")
-        working = self._working()
+        working = self._working_ports()
         ports = self._choose_ports(working)
-        if not ports:
+        if not ports:  # there was nothing to choose from, or the client works nowhere, so the guess stands
             ports = {name: port for name, port in self._guess.items() if name not in outsiders}
         if working and self.project.application is None:  # an application's services may talk only under load
             outsiders = await self._find_outsiders(ports) | outsiders
@@ -94,25 +95,26 @@ class Observer:
 
     def _jobs(self) -> list[str]:
         """Returns the doubtful nodes whose whole group has exited with code 0."""
-        finished = [names for names in self._groups.values() if all(self._exits[name] == 0 for name in names)]
+        finished = [names for names in self._groups.values() if all(self._exit_codes[name] == 0 for name in names)]
         return [name for names in finished for name in names if name in self._doubtful]
 
     async def _watch(self, startup: Startup) -> None:
         """Probes until the guess works, the client has worked elsewhere for a while, or nothing will work."""
-        # The last two are moved forward until the client works somewhere, and until startup is done.
-        began = working_since = started_since = time.monotonic()
+        began = time.monotonic()
+        working_since = began  # it is moved forward until the client works somewhere
+        startup_done_since = began  # it is moved forward until startup is done
         while True:
             now = time.monotonic()
             await self._inspect()
             if startup.done or now - began > TIMEOUT_S:
-                patience_s = TIMEOUT_S if self._is_guess_weak or self._working() else LONG_TIMEOUT_S
-                await self._try(elsewhere=now - began > patience_s)
+                patience_s = TIMEOUT_S if self._is_guess_weak or self._working_ports() else LONG_TIMEOUT_S
+                await self._probe_ports(elsewhere=now - began > patience_s)
             if not startup.done:
-                started_since = now
-            if not self._working():
+                startup_done_since = now
+            if not self._working_ports():
                 working_since = now
                 is_client_broken = ProbeResult.BROKEN in self._results_of_guess()
-                if now - started_since > 2 * (TIMEOUT_S if is_client_broken else LONG_TIMEOUT_S):
+                if now - startup_done_since > 2 * (TIMEOUT_S if is_client_broken else LONG_TIMEOUT_S):
                     return
             elif await self._has_seen_enough(now - working_since, startup):
                 return
@@ -120,13 +122,14 @@ class Observer:
 
     async def _has_seen_enough(self, working_s: float, startup: Startup) -> bool:
         """Returns whether to stop probing, now that the client has worked somewhere for `working_s`."""
-        if await self._may_be_job(working_s):
+        if await self._awaits_possible_job(working_s):
             return False
         failing = [names for names in self._groups.values() if self._fails(names)]
         if failing:
             return working_s > (TIMEOUT_S if all(map(self._seems_misjudged, failing)) else LONG_TIMEOUT_S)
         # A finished job or a further member means that the stack starts again, so its start-up need not end.
-        return startup.done or 0 in self._exits.values() or bool(await self._find_members())
+        has_finished_job = 0 in self._exit_codes.values()
+        return startup.done or has_finished_job or bool(await self._find_members())
 
     def _results_of_guess(self) -> list[ProbeResult | None]:
         return [self._results.get((name, port)) for name, port in self._guess.items()]
@@ -136,11 +139,11 @@ class Observer:
         for name, current in zip(self.nodes, sockets, strict=True):
             self._sockets[name] = current._replace(dialed=current.dialed | self._sockets[name].dialed)
             may_end = name in self._doubtful and not self.project.services[name].restart_policy.on_success
-            self._exits[name] = await self.containers[name].exit_code() if may_end else None
+            self._exit_codes[name] = await self.containers[name].exit_code() if may_end else None
 
-    async def _try(self, *, elsewhere: bool) -> None:
+    async def _probe_ports(self, *, elsewhere: bool) -> None:
         """Runs the client against the guessed ports. With `elsewhere`, groups that fail get their other ports too."""
-        working, trials = self._working(), []
+        working, trials = self._working_ports(), []
         for names in self._groups.values():
             is_searching = elsewhere and (self._fails(names) or not working)
             if working.keys().isdisjoint(names) or is_searching:
@@ -148,19 +151,19 @@ class Observer:
                     ports = self._ranked_ports(name) if is_searching else {self._guess.get(name)}
                     trials += [(name, port) for port in self._sockets[name].listening if port in ports]
         trials = [trial for trial in trials if self._results.get(trial) is not ProbeResult.WORKS]
-        results = await asyncio.gather(*(self.probe(self._at(name, port)) for name, port in trials))
+        results = await asyncio.gather(*(self.probe(self._with_client_port(name, port)) for name, port in trials))
         self._results.update(zip(trials, results, strict=True))
 
     def _ranked_ports(self, name: str) -> list[int]:
         guessed = [self._guess[name]] if name in self._guess else []
         return [*guessed, *self.candidates.get(name, ())]
 
-    def _at(self, name: str, port: int) -> Node:
+    def _with_client_port(self, name: str, port: int) -> Node:
         node = self.nodes[name]
         layout = replace(node.layout, client_port=port, supporting_ports=None)
         return replace(node, port=node.resolve(name, port)[1], layout=layout)
 
-    def _working(self) -> dict[str, int]:
+    def _working_ports(self) -> dict[str, int]:
         """Returns the best port on which the client works, for each node that has one."""
         working: dict[str, int] = {}
         for name in self.nodes:
@@ -173,24 +176,25 @@ class Observer:
         """Returns True for a running group that should serve clients, but does not on the guessed ports."""
         results = [self._results.get((name, self._guess[name])) for name in names if name in self._guess]
         guess_works = ProbeResult.WORKS in self._results_of_guess()
+        # Followers may reject the client, so a rejection is fine if the client works on some other guessed port.
         serves = ProbeResult.WORKS in results or (guess_works and ProbeResult.REJECTS in results)
-        return bool(results) and not serves and any(self._exits[name] is None for name in names)
+        return bool(results) and not serves and any(self._exit_codes[name] is None for name in names)
 
     def _seems_misjudged(self, names: Sequence[str]) -> bool:
         """Returns True if a failing group is more likely to have another port than to be slow to start."""
         name = next(name for name in names if name in self._guess)
         listening, port = self._sockets[name].listening, self._guess[name]
-        unrelated = port not in (*listening, *find_ports(self.project, name).listed)
-        return bool(listening) and (self._is_guess_weak or unrelated)
+        nothing_confirms_port = port not in (*listening, *find_ports(self.project, name).listed)
+        return bool(listening) and (self._is_guess_weak or nothing_confirms_port)
 
-    async def _may_be_job(self, waited_s: float) -> bool:
+    async def _awaits_possible_job(self, waited_s: float) -> bool:
         """Returns True while a node that listens on no port may yet start to, or finish."""
         may_finish = [name for name in self._doubtful if not self.project.services[name].restart_policy.on_success]
-        quiet = [name for name in may_finish if self._exits[name] is None and not self._sockets[name].listening]
+        quiet = [name for name in may_finish if self._exit_codes[name] is None and not self._sockets[name].listening]
         return waited_s < LONG_TIMEOUT_S and not all([await self.containers[name].is_idle() for name in quiet])
 
     def _choose_ports(self, working: Mapping[str, int]) -> dict[str, int]:
-        """Returns the nodes that clients should connect to, with their ports."""
+        """Returns the nodes that clients should connect to, with their ports, or none if there is no evidence."""
         if not self.candidates or not working:
             return {}
         roles = self.project.roles
@@ -201,11 +205,13 @@ class Observer:
             serving_roles = {max(reversed(working_roles), key=sizes.__getitem__)}  # the later one wins a tie
         ports: dict[str, int] = {}
         for (role, _), names in self._groups.items():
-            found = [working[name] for name in names if name in working]
+            group_ports = [working[name] for name in names if name in working]
             if names[0] in self._guess and not self._fails(names):
-                ports |= {name: self._guess[name] for name in names if name in self._guess and self._exits[name] != 0}
-            elif found and role in serving_roles:
-                ports |= {name: working.get(name) or self._port_like(found[0], name) for name in names}
+                ports |= {
+                    name: self._guess[name] for name in names if name in self._guess and self._exit_codes[name] != 0
+                }
+            elif group_ports and role in serving_roles:
+                ports |= {name: working.get(name) or self._port_like(group_ports[0], name) for name in names}
         return ports
 
     def _port_like(self, port: int, name: str) -> int:

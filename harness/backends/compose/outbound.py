@@ -25,6 +25,8 @@ _LOG: Final = f"{IMAGE.logs}/outbound"
 # Responses may pass the gateway, because published ports are reached through it.
 # The second part, which may fail without harm, writes each rejected destination to _LOG once. It logs DNS lookups too:
 # the engine's resolver usually forwards from this namespace, so an outside name never becomes an address.
+# From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
+# The final loop waits up to 4 s until tcpdump is capturing.
 _BLOCK: Final = rf"""
 set -e
 gateway=$(ip route | awk '$1 == "default" {{print $3}}') subnet=$(ip route | awk '/scope link/ {{print $1; exit}}')

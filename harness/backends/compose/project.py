@@ -4,6 +4,8 @@
 (service_definition.py). The nodes are what `--services` selects, or else all services but the *outsiders*, such as jobs
 and tools (roles.py, application.py). A service that uses an unsupported key is left out. If a node needs that service,
 the file is rejected instead.
+
+A service that is *left out* does not run at all. One that runs but is not a node is a *supporting* service.
 """
 
 from __future__ import annotations
@@ -158,27 +160,28 @@ class Project:
         return [self.services[name], *(other for other in self.services.values() if other.network_of == name)]
 
     def volumes(self, name: str, data_directory: str | None, image_volumes: Collection[str] = ()) -> list[Volume]:
-        """Returns a service's volumes, and those for a node's data directory and the image's VOLUME paths."""
+        """Returns a service's volumes, with anonymous ones added for a node's data directory and the image's VOLUME
+        paths, unless something is mounted there already."""
         volumes = list(self.services[name].volumes)
         if name in self.nodes and data_directory is not None:
             directory = PurePosixPath(data_directory)
             if not any(directory.is_relative_to(volume.target) for volume in volumes):
-                volumes.append(Volume("volume", "", str(directory)))
+                volumes.append(Volume("volume", source="", target=str(directory)))
         tmpfs = self.services[name].host_options.get("tmpfs", ())
         taken = {volume.target for volume in volumes} | {os.path.normpath(entry.split(":")[0]) for entry in tmpfs}
-        targets = set(map(os.path.normpath, image_volumes))
-        return volumes + [Volume("volume", "", target) for target in sorted(targets - taken)]
+        from_image = set(map(os.path.normpath, image_volumes))
+        return volumes + [Volume("volume", source="", target=target) for target in sorted(from_image - taken)]
 
     def holds_node_data(self, volume: Volume) -> bool:
         """Returns True for a writable directory that at most one node uses, and that can thus be on a faulty disk."""
         if volume.read_only or (volume.kind == "bind" and os.path.isfile(volume.source)):
             return False
         users = [name for name in self.nodes if self._mounts(name, volume.source)]
-        if volume.source and len(users) > 1:
+        if volume.source and len(users) > 1:  # an anonymous volume has no source, and is never shared
             return False
         if volume.kind != "bind" or not users:
             return True
-        # A program's directory that overlaps another role's is shared with that role. A store's is its own anyway.
+        # A bind mount that overlaps one of another role is shared with that role, unless it belongs to a store.
         return self.is_store(users[0]) or not self._is_overlapped(users[0], volume)
 
     def _mounts(self, name: str, source: str) -> bool:
@@ -232,11 +235,12 @@ class Project:
             reason = f"the data directory of {name} is unknown; list it under the service's 'volumes'"
             if image_volumes(name) is None:
                 reason += ", or run once without this fault, so that the image is here and its VOLUME can be read"
-            # Disk faults can pass over a node without a disk, unless it is a replica of the data, or no node has one.
+            # Disk faults can skip a node without a disk, unless it holds a replica of the data, or no node has a disk.
+            keeps_data = not self.is_stateless(name)
             has_replicas = [*self.roles.values()].count(self.roles[name]) > 1
-            if (has_replicas and not self.is_stateless(name)) or len(diskless) == len(self.nodes):
+            if (keeps_data and has_replicas) or len(diskless) == len(self.nodes):
                 return reasons | dict.fromkeys(("power", "disks", "upgrades"), reason)
-            if not self.is_stateless(name):  # a new container would lose its data
+            if keeps_data:  # an upgrade creates a new container, which would lose the data
                 reasons.setdefault("upgrades", reason)
         return reasons
 
@@ -263,8 +267,9 @@ def read_project(
         for name, service in project.services.items()
         if name not in project.supporting
     }
-    override = default_override(path)
-    unread = None if override in [os.path.basename(name) for name in overrides] else override
+    conventional_override = default_override(path)
+    is_named = conventional_override in [os.path.basename(name) for name in overrides]
+    unread = None if is_named else conventional_override
     return replace(project, services={**project.services, **with_variables}, unread_override=unread)
 
 
@@ -286,16 +291,16 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
     selectors, excluded = parse_selection(nodes)
     file = _parse_file(path, config)
 
-    # Choose the nodes: those that --services selects, or else all services that are neither unwanted nor outsiders.
-    unwanted = _unwanted(file, excluded)
+    # Choose the nodes: those that --services selects, or else all services but the outsiders and the disabled ones.
+    disabled = _disabled(file, excluded)
     selected = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
-    candidates = _without(file.services, unwanted)
+    candidates = _without(file.services, disabled)
     outsiders = _outsiders(file, candidates)
     node_names = list(selected) if selectors else [name for name in candidates if name not in outsiders]
     if not node_names:
         raise BadInput(f"The compose file {path} has no services{' to run' if file.replicas else ''}.")
     for name in node_names:
-        _check_can_be_node(name, file.services[name], unwanted)
+        _check_can_be_node(name, file.services[name], disabled)
     for name in _needed(node_names, candidates):
         if name in file.problems:
             raise BadInput(
@@ -303,12 +308,12 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
             )
 
     # Decide which of the other services run, and note why each is not a node.
-    left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()} | unwanted
+    left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()} | disabled
     running = _without(file.services, left_out)
     _check_order(path, running)
     others = dict(left_out)
     for name in sorted(set(file.services) - set(node_names) - set(left_out)):
-        others[name] = _why_no_node(
+        others[name] = _why_not_a_node(
             file.services[name], outsiders, is_running=name in running, has_selection=bool(selected)
         )
     return Project(
@@ -330,10 +335,11 @@ class _ComposeFile:
     """The containers of a compose file, before any is selected."""
 
     services: Mapping[str, Service]
+    """One entry per container, so that each replica is a service of its own."""
     problems: Mapping[str, str]
     """Why some containers cannot run. For those, `services` has only enough to tell whether a node needs them."""
     replicas: Mapping[str, list[str]]
-    """The containers of each service in the file."""
+    """For each service as the file names it, the names of its containers."""
     roles: Mapping[str, list[str]]
     """The containers of each inferred role."""
     is_application: bool
@@ -368,18 +374,18 @@ def _outsiders(file: _ComposeFile, candidates: Mapping[str, Service]) -> dict[st
     return settle_outsiders(candidates, find_outsiders(candidates, file.roles))
 
 
-def _unwanted(file: _ComposeFile, excluded: Sequence[str]) -> dict[str, str]:
-    """Returns the services that the user does not want to run, each with the reason."""
+def _disabled(file: _ComposeFile, excluded: Sequence[str]) -> dict[str, str]:
+    """Returns the services that have no replicas or that `--services` leaves out, each with the reason."""
     reasons = {name: "left out, 0 replicas" for name, names in file.replicas.items() if not names}
     return reasons | {name: "left out by --services" for entry in excluded for name in file.members(entry)}
 
 
-def _check_can_be_node(name: str, service: Service, left_out: Collection[str]) -> None:
+def _check_can_be_node(name: str, service: Service, disabled: Collection[str]) -> None:
     if service.network_of:
         raise BadInput(f"Service {name} shares the network of {service.network_of}, so it cannot be a node of its own.")
     if service.offline:
         raise BadInput(f"Service {name} has no network, so it cannot be a node.")
-    if name in left_out:
+    if name in disabled:
         raise BadInput(f"--services both selects {name} and leaves it out.")
 
 
@@ -394,10 +400,12 @@ def _advice(file: _ComposeFile, name: str, nodes: Sequence[str], selected: Colle
     return ""
 
 
-def _why_no_node(service: Service, outsiders: Mapping[str, str], *, is_running: bool, has_selection: bool) -> str:
+def _why_not_a_node(service: Service, outsiders: Mapping[str, str], *, is_running: bool, has_selection: bool) -> str:
     if not is_running:  # it shares the network of a service that is left out
         return f"left out with {service.network_of}"
-    return "not in --services" if has_selection and not service.network_of else outsiders[service.name]
+    if has_selection and not service.network_of:  # one that shares a network could not have been selected
+        return "not in --services"
+    return outsiders[service.name]
 
 
 def _node_roles(file: _ComposeFile, nodes: Sequence[str], selected: Mapping[str, Selector]) -> dict[str, str]:
@@ -409,7 +417,7 @@ def _node_roles(file: _ComposeFile, nodes: Sequence[str], selected: Mapping[str,
 
 def _without(services: Mapping[str, Service], left_out: Collection[str]) -> dict[str, Service]:
     """Removes services, those that share their network, and all dependencies on them."""
-    kept = {name: s for name, s in services.items() if name not in left_out and s.network_of not in left_out}
+    kept = {name: each for name, each in services.items() if name not in left_out and each.network_of not in left_out}
     return {
         name: replace(service, depends_on={other: when for other, when in service.depends_on.items() if other in kept})
         for name, service in kept.items()
@@ -437,18 +445,19 @@ def expand_replicas(path: str, config: Config) -> tuple[dict[str, Config], dict[
 
     The replicas of `db` are db-1, db-2 and so on. They also have the DNS names that Compose would give them."""
     enabled = dict(sorted((config.get("services") or {}).items()))
-    names = {name: _replica_names(path, name, service) for name, service in enabled.items()}
+    replicas = {name: _replica_names(path, name, service) for name, service in enabled.items()}
+    # By default, Compose names a project after the file's directory.
     project = config.get("name") or os.path.basename(os.path.dirname(os.path.abspath(path))).lower()
     links = [link.partition(":") for service in enabled.values() for link in service.get("links", ())]
     containers: dict[str, Config] = {}
     for name, service in enabled.items():
-        for number, replica in enumerate(names[name], 1):
+        for number, replica in enumerate(replicas[name], 1):
             if replica != name and replica in enabled:
                 raise BadInput(f"A replica of {name} in {path} would have the name of the service {replica}.")
             aliases = [name, f"{project}-{name}-{number}", f"{project}_{name}_{number}"]
             aliases += [alias for target, _, alias in links if target == name and alias]
-            containers[replica] = {**service, **_references(service, names), "x-aliases": aliases}
-    return containers, names
+            containers[replica] = {**service, **_references(service, replicas), "x-aliases": aliases}
+    return containers, replicas
 
 
 def _replica_names(path: str, name: str, service: Config) -> list[str]:
@@ -458,7 +467,7 @@ def _replica_names(path: str, name: str, service: Config) -> list[str]:
     return [name] if int(count) == 1 else [f"{name}-{number}" for number in range(1, int(count) + 1)]
 
 
-def _references(service: Config, names: dict[str, list[str]]) -> dict[str, Any]:
+def _references(service: Config, replicas: dict[str, list[str]]) -> dict[str, Any]:
     """Returns a service's `depends_on` and `network_mode`, with replicas in place of the services that they name."""
     owner = service.get("network_mode", "").partition("service:")[2]  # the service whose network this one shares
     declared = service.get("depends_on", {})
@@ -467,8 +476,8 @@ def _references(service: Config, names: dict[str, list[str]]) -> dict[str, Any]:
     settings: dict[str, Config] = {name: {} for name in [*implied, *declared] if name}
     if isinstance(declared, dict):
         settings |= declared
-    depends_on = {replica: setting for name, setting in settings.items() for replica in names.get(name, [name])}
+    depends_on = {replica: setting for name, setting in settings.items() for replica in replicas.get(name, [name])}
     if not owner:
         return {"depends_on": depends_on}
-    owner_replica = names[owner][0] if names.get(owner) else owner
+    owner_replica = replicas[owner][0] if replicas.get(owner) else owner
     return {"depends_on": {owner_replica: {}, **depends_on}, "network_mode": f"service:{owner_replica}"}

@@ -38,24 +38,25 @@ class ProcessesWithSidecars(ShellProcesses):
         """The sidecars that a fault has stopped or paused. Healing starts only these, and none that exited itself."""
 
     async def _each(self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
+        """Applies an action to nodes and sidecars. `names` are the targets, and `name` is a key of `_CHANGES`."""
         actions = {
             target: self._change(target, name) if target in self._sidecars else action(self._nodes[target])
             for target in names
         }
         return await on_each(self._world, actions, name=name)
 
-    async def _change(self, name: str, action: str) -> Details:
-        container = self._sidecars[name]
+    async def _change(self, sidecar: str, action: str) -> Details:
+        container = self._sidecars[sidecar]
         command, wanted = _CHANGES[action]
         try:
             state = await _state(container)
             is_healing = wanted == "running"
-            if is_healing and (state == "running" or name not in self._disturbed):
-                self._disturbed.discard(name)
+            if is_healing and (state == "running" or sidecar not in self._disturbed):
+                self._disturbed.discard(sidecar)
                 return {"state": state}
             if not is_healing and state != "running":
-                raise FaultError(f"{name}: its container is {state}")
-            self._disturbed.add(name)
+                raise FaultError(f"{sidecar}: its container is {state}")
+            self._disturbed.add(sidecar)
             await container.change_state(command)
             for _ in range(POLLS):
                 if (state := await _state(container)) == wanted:
@@ -63,7 +64,7 @@ class ProcessesWithSidecars(ShellProcesses):
                 await self._world.sleep(POLL_INTERVAL_S)
         except CannotRun as error:
             raise FaultError(str(error)) from error
-        raise FaultError(f"{name}: its container is {state}, not {wanted}")
+        raise FaultError(f"{sidecar}: its container is {state}, not {wanted}")
 
 
 async def _state(container: ServiceContainer) -> str:

@@ -41,7 +41,7 @@ class Startup:
         self.done = False
         self.still_running: set[str] = set()
         """The `jobs` that did not finish in time."""
-        self._jobs = jobs
+        self._job_timeouts_s = jobs
         self._doubtful = doubtful
         self._notify = notify
         self._containers = containers
@@ -72,7 +72,7 @@ class Startup:
             if code := await container.exit_code():
                 raise await self._error(name, f"exited with code {code}")
         began = time.monotonic()
-        for name, timeout_s in self._jobs.items():
+        for name, timeout_s in self._job_timeouts_s.items():
             await self._wait_job(name, began, timeout_s)
         self.done = True
 
@@ -132,7 +132,7 @@ class Startup:
         while True:
             code, elapsed_s = await container.exit_code(), time.monotonic() - began
             if code is None:
-                problem = await self._not_ready(name)
+                problem = await self._why_not_ready(name)
                 if problem is None:
                     return
                 # While an `on_start` hook is still retrying, wait longer: its own timeout gives a better error message.
@@ -150,7 +150,7 @@ class Startup:
                 raise await self._error(name, f"exited with code {code}{advice}")
             await asyncio.sleep(min(_MAX_POLL_INTERVAL_S, POLL_INTERVAL_S + elapsed_s / 10))
 
-    async def _not_ready(self, name: str) -> str | None:
+    async def _why_not_ready(self, name: str) -> str | None:
         """Returns why a running service is not ready yet, or None if it is."""
         container = self._containers[name]
         if (name, COMPLETED) in self._awaited:
@@ -161,7 +161,7 @@ class Startup:
                     return None
                 self._plan_check(name)
             return "its health check fails"
-        return await _not_listening(self._nodes[name]) if name in self._nodes else None
+        return await _why_not_listening(self._nodes[name]) if name in self._nodes else None
 
     async def _error(self, name: str, problem: str, stage: Literal["start", "ready"] = "start") -> StartFailed:
         tail = " / ".join((await self._containers[name].log_tail()).splitlines())
@@ -169,9 +169,9 @@ class Startup:
         return StartFailed(f"Service {name} {problem}. {log}", stage)
 
 
-async def _not_listening(node: Node) -> str | None:
+async def _why_not_listening(node: Node) -> str | None:
     port, sockets = node.layout.client_port, await read_sockets(node)
-    if port in (SSH_PORT, *sockets.listening):
+    if port in (SSH_PORT, *sockets.listening):  # a node to which no client connects has SSH_PORT as its client port
         return None
     if port in sockets.loopback:
         return f"it listens on port {port} only on the loopback address, which clients cannot reach"

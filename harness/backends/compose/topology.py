@@ -68,7 +68,9 @@ class _Layout:
         with_same_software = [node for node in nodes if identify(node) == self.software(role)]
         if tier == Tier.STORE and not is_replicated and len(with_same_software) > 2:
             return Tier.UNKNOWN  # its image is only named after the cluster's software
-        return Tier.INTERNAL if tier == Tier.BACKING and len(members) == 1 else tier
+        if tier == Tier.BACKING and len(members) == 1:  # a single etcd, for example, only supports another system
+            return Tier.INTERNAL
+        return tier
 
     def software(self, role: str) -> Software:
         return identify(self.project.services[self.members[role][0]])
@@ -105,7 +107,7 @@ def _describe_node(
     if serves and not is_certain:
         guessed.append("clients")
     if project.application and not (project.selected or serves) and project.application.may_be_outsider(name):
-        guessed.append("faults")
+        guessed.append("faults")  # it is uncertain whether the node should get any
     # Even without clients of its own, the node's status is polled through the client port of its role.
     if any(project.roles[other] == role for other in serving):
         port, is_known = _node_port(layout, name, serves, declared.client)
@@ -193,16 +195,16 @@ def _serving_roles(layout: _Layout, declared: Sequence[int]) -> tuple[list[str],
     if len(roles) == 1:
         return roles, True
     for port in declared:
-        listening = [role for role in roles if layout.evidence(role, port)]
-        if not listening:
+        with_port = [role for role in roles if layout.evidence(role, port) != _Evidence.NONE]
+        if not with_port:
             continue
-        external = [role for role in listening if layout.tier(role) > Tier.INTERNAL]
-        listing = [role for role in external if layout.evidence(role, port) == _Evidence.LISTED]
-        if len(listening) == 1:
-            return listening, bool(listing)
-        if has_selection and listing:
-            return listing, False
-        return _best_ranked_roles(layout, listening, declared)
+        not_internal = [role for role in with_port if layout.tier(role) > Tier.INTERNAL]
+        clearly_serving = [role for role in not_internal if layout.evidence(role, port) == _Evidence.LISTED]
+        if len(with_port) == 1:
+            return with_port, bool(clearly_serving)
+        if has_selection and clearly_serving:
+            return clearly_serving, False
+        return _best_ranked_roles(layout, with_port, declared)
     if declared and has_selection:  # the file has none of these ports, so only well-known software can be ruled out
         unknown = [role for role in roles if not layout.software(role).name]
         if unknown:
@@ -224,6 +226,7 @@ def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence
     is_well_known = (usual_port in declared) if declared else (usual_port == port)
     outranks_others = all(layout.tier(role) < layout.tier(best) for role in roles if role != best)
     others = [project.services[name] for name in nodes if project.roles[name] not in serving]
+    # An unknown service that the file builds and publishes may be what clients really call.
     may_be_application = any(each.build and each.published and not identify(each).name for each in others)
     return serving, is_well_known and bool(port) and outranks_others and not may_be_application
 
@@ -236,13 +239,15 @@ def _evidence(ports: Ports, port: int) -> _Evidence:
 
 def _client_port(own: Ports, siblings: Sequence[Ports], declared: Sequence[int]) -> tuple[int | None, bool]:
     """Returns a node's client port, and whether it is certain. `siblings` are all nodes of its role."""
-    if not declared:
+    if not declared:  # take the node's best candidate, or else a sibling's
         source = next((other for other in (own, *siblings) if other.candidates), own)
         port = next(iter(source.candidates), None)
         return port, port is not None and port in (*source.listed, source.default) and not source.ambiguous
     if listed := [port for port in declared if port in own.listed]:
         return listed[0], True
-    counterpart = None if declared[0] in own.configured else _counterpart(declared[0], own, siblings)
+    if declared[0] in own.configured:
+        return declared[0], True
+    counterpart = _counterpart(declared[0], own, siblings)
     if counterpart is None:
         return declared[0], True
     return counterpart, counterpart in declared
@@ -253,6 +258,6 @@ def _counterpart(port: int, own: Ports, siblings: Sequence[Ports]) -> int | None
     for sibling in siblings:
         for candidate in own.candidates:
             is_comparable = port in sibling.configured or (port in sibling.listed and candidate in own.listed)
-            if is_comparable and not _evidence(sibling, candidate):
+            if is_comparable and _evidence(sibling, candidate) == _Evidence.NONE:
                 return candidate
     return None

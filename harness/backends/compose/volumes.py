@@ -37,11 +37,13 @@ from raftstorm.harness.shell.disk_faults import SEEDED_MARKER
 
 MAX_COPY_BYTES: Final = 512 << 20
 _SEED: Final = "/var/lib/raftstorm-seed"
+"""The directory in which volumes are mounted while they are filled, or copied to the FUSE disk."""
 COPY_TO_DISK: Final = f"[ ! -d {_SEED} ] || cp -a {_SEED}/* {IMAGE.data}/"
 SYNC_DISK: Final = (
     f"! find {IMAGE.data} -type f,d -exec sync {{}} + 2>&1 | grep -v -e 'No such file' -e 'Stale file' >&2"
 )
-"""The holder's command that makes all content durable. A running server may remove files in the meantime."""
+"""The holder's command that makes all content durable. It fails if `sync` prints an error, except about a file that a
+running server has removed in the meantime."""
 MARK_SEEDED: Final = f"{SYNC_DISK} && touch {IMAGE.state}/{SEEDED_MARKER}"
 
 
@@ -89,14 +91,14 @@ class Volumes:
     def _find_nesting(self, faulty_disks: bool) -> None:
         """Fills `_outer` and `_roots`. A data directory gets its own copy even if it is inside another mount."""
         binds = [(name, each) for name, volumes in self._declared.items() for each in volumes if each.kind == "bind"]
-        separate = {each.source for _, each in binds if each.target == self._data_directory}
+        data_paths = {each.source for _, each in binds if each.target == self._data_directory}
         if faulty_disks:
             nodes = self._project.nodes
-            separate |= {each.source for name, each in binds if name in nodes and self._project.holds_node_data(each)}
+            data_paths |= {each.source for name, each in binds if name in nodes and self._project.holds_node_data(each)}
         binds.sort(key=lambda bind: len(bind[1].source))  # outer directories come before those inside them
         for name, volume in binds:
             outer = [root for root in self._roots if volume.source.startswith(f"{root.source}/")]
-            if outer and volume.source not in separate:
+            if outer and volume.source not in data_paths:
                 self._outer[_key(name, volume)] = outer[-1]  # the innermost of those that contain it
             elif not volume.read_only and not os.path.isfile(volume.source):
                 self._roots.append(volume)
@@ -117,7 +119,7 @@ class Volumes:
         volumes = [*self._declared[name], *self._written_below(name)]
         mounts = [self._mount(name, volume, is_seeding=not on_disk) for volume in volumes]
         if not on_disk:
-            for volume in self._to_fill(name):
+            for volume in self._binds_to_fill(name):
                 source = self._run_volumes[_key(name, volume)].name
                 mounts.append(Mount(f"{_SEED}/{source}", source, no_copy=True, labels=self._labels))
         return [mount for mount in mounts if mount is not None]
@@ -168,7 +170,7 @@ class Volumes:
 
     def copy_directories(self, client: docker.DockerClient, name: str, container: str) -> None:
         """Fills the volumes that replace a service's bind-mounted directories. Raises BadInput or DockerException."""
-        for volume in self._to_fill(name):
+        for volume in self._binds_to_fill(name):
             key = _key(name, volume)
             # The volume is filled here and not at its target, where other volumes may be mounted over parts of it.
             place = f"{_SEED}/{self._run_volumes[key].name}"
@@ -180,15 +182,15 @@ class Volumes:
             self._engine_paths[key] = client.api.inspect_volume(self._run_volumes[key].name)["Mountpoint"]
 
     def needs_seeding(self, name: str) -> bool:
-        return bool(self._to_fill(name))
+        return bool(self._binds_to_fill(name))
 
-    def _to_fill(self, name: str) -> list[Volume]:
+    def _binds_to_fill(self, name: str) -> list[Volume]:
         """Returns the bind mounts whose replacements are filled through this service's container, each once."""
         binds = {each.source: each for each in self._declared[name] if each.kind == "bind" and self._needs_volume(each)}
         return [each for each in binds.values() if self._run_volumes[_key(name, each)].filled_by == name]
 
     def _is_inside(self, inner: Volume, outer: Volume) -> bool:
-        found = self._outer.get(_key("", inner))
+        found = self._outer.get(_key("", inner))  # the key of a bind mount does not depend on the service
         return found is not None and found.source == outer.source
 
     def copy_files(self, client: docker.DockerClient, name: str, container: str) -> None:
@@ -226,8 +228,10 @@ class Volumes:
         """Returns True if the run replaces a mount by a fresh volume."""
         if volume.kind != "bind":
             return volume.kind == "volume"
-        is_copied = not os.path.exists(volume.source) or (os.path.isdir(volume.source) and volume.copied)
-        return is_copied and _key("", volume) not in self._outer
+        is_missing = not os.path.exists(volume.source)
+        is_copied_directory = os.path.isdir(volume.source) and volume.copied
+        is_nested = _key("", volume) in self._outer
+        return (is_missing or is_copied_directory) and not is_nested
 
 
 def _key(service: str, volume: Volume) -> str:

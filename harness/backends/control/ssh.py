@@ -105,7 +105,7 @@ class SshControl:
         # Not in the pool, whose threads may all be waiting for the very connection that we close.
         await asyncio.to_thread(self._disconnect)
 
-    # The rest runs in the thread pool.
+    # The rest is the blocking work, and the means to run it in the thread pool.
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         if self._closed:
@@ -141,7 +141,7 @@ class SshControl:
             if self._reuse_shells and not data:
                 return self._run_in_shell(command, deadline)
             with self._channel(deadline) as channel:
-                channel.exec_command(self._shell(command, data))
+                channel.exec_command(self._command_line(command, data))
                 if data:
                     _send(channel, data)
                 stdout = b"".join(_read(channel.recv))
@@ -151,7 +151,7 @@ class SshControl:
             raise self._error(f"`{_short(command)}` timed out after {timeout_s:g} s") from error
 
     def _run_in_shell(self, command: str, deadline: float) -> tuple[int, bytes, bytes]:
-        shell = self._idle_shell() or ReusableShell(self._open(self._connected(deadline), deadline))
+        shell = self._take_idle_shell() or ReusableShell(self._open(self._connected(deadline), deadline))
         try:
             with abort_at_deadline(lambda: _close(shell.channel), deadline):
                 result = shell.run(command)
@@ -161,13 +161,16 @@ class SshControl:
         self._idle_shells.append(shell)
         return result
 
-    def _idle_shell(self) -> ReusableShell | None:
-        """Takes a shell that no other thread is using. Those of a broken connection are dropped."""
-        with suppress(IndexError):
-            while not (shell := self._idle_shells.pop()).is_open:
-                _close(shell.channel)
-            return shell
-        return None
+    def _take_idle_shell(self) -> ReusableShell | None:
+        """Takes a shell that no other thread is using, if there is one. Those of a broken connection are dropped."""
+        while True:
+            try:
+                shell = self._idle_shells.pop()  # atomic, unlike a test for emptiness followed by a pop
+            except IndexError:
+                return None
+            if shell.is_open:
+                return shell
+            _close(shell.channel)
 
     def _upload(self, path: str, data: bytes) -> None:
         deadline = time.monotonic() + FILE_TIMEOUT_S
@@ -184,7 +187,8 @@ class SshControl:
                     f"{path} could not be sent by SFTP ({error or 'the subsystem sftp ended'})"
                 ) from error
 
-    def _shell(self, command: str, data: bytes) -> str:
+    def _command_line(self, command: str, data: bytes) -> str:
+        """Returns what sshd executes. `Endpoint.through` is an `env` prefix, which also sets the tags."""
         script = _script(command, data)
         if not self._endpoint.through:
             return script
@@ -234,7 +238,7 @@ class SshControl:
         if self._closed:
             raise self._error("the connection is closed")
         transport, accepted = connect_and_log_in(self._endpoint, deadline)
-        # Next time, only this one is offered: an agent may have many.
+        # Next time, only the accepted key is offered: an agent may have many.
         self._endpoint = replace(self._endpoint, client_keys=(accepted,))
         return transport
 
