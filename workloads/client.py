@@ -108,6 +108,7 @@ class SessionClient:
         self._timeout_s = max(self._timeout_s, timeout_s)
 
     async def invoke(self, invocation: Invocation) -> Completion:
+        """Performs an operation. One with a timeout of its own goes to the default node, and fails at that timeout."""
         if invocation.timeout_s is None:
             return await self._invoke(invocation)
         node = self._nodes[0]
@@ -166,6 +167,7 @@ class SessionClient:
     async def _request(self, node: Node, invocation: Invocation, min_index: int | None) -> Response:
         session = self._sessions.get(node.name)
         if session is None:
+            # With client faults, each group of processes reaches the node in its own way.
             view = node.seen_by(self._process) if getattr(node, "client_views", None) else node
             if invocation.node is not None and not is_read_only(invocation.f, invocation.value, invocation.read):
                 # Each session numbers its commands from the start. Under the name of this client's other session, they
@@ -240,11 +242,13 @@ class LeaderSearch:
         if kind not in self._leader_only:
             return home
         clients = self._clients[home.name]
-        return home if len(clients) > 1 and clients[0] is client else self._guess
+        is_oldest_of_several = len(clients) > 1 and clients[0] is client
+        return home if is_oldest_of_several else self._guess
 
     def served(self, node: Node, kind: Hashable, now_ns: int) -> None:
         if kind in self._leader_only:
-            if node.name not in self._served_ns:  # a deposed leader that keeps serving must not draw clients back
+            # Only a node that has just begun to serve becomes the guess, or a deposed leader would draw clients back.
+            if node.name not in self._served_ns:
                 self._guess = node
             self._served_ns[node.name] = now_ns
 

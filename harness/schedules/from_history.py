@@ -48,25 +48,26 @@ def script_from_history(
     user wrote, including roles. In other faults that `by_role` selects, `roles` replace the node names.
     `start_at_request` starts each fault at the time it was requested rather than applied, which suits real nodes,
     where applying it takes time again."""
-    requested_ns, ended_ns = _request_times(history, "begin"), _request_times(history, "end")
+    begin_requests, end_requests = _request_times(history, "begin"), _request_times(history, "end")
     faults = []
     for event in _begun(history):
         assert event.fault is not None
-        start_ns = requested_ns.get(event.fault, event.time)
-        if event.time < begins_ns or start_ns >= ends_ns:
+        request_ns = begin_requests.get(event.fault, event.time)
+        if event.time < begins_ns or request_ns >= ends_ns:
             continue
         fault_id = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
-        exact = (requests or {}).get(fault_id)
-        if not exact and by_role(fault_id):
-            exact = _on_leader_of_role(_details(event, roles(start_ns)), event)
-        elif not exact:
-            exact = _details(event, {})
-        earliest_ns = max(start_ns, begins_ns)
+        if written_by_user := (requests or {}).get(fault_id):
+            exact = written_by_user
+        elif by_role(fault_id):
+            exact = _on_leader_of_role(_details(event, roles(request_ns)), event)
+        else:
+            exact = _details(event, node_roles={})
+        earliest_ns = max(request_ns, begins_ns)
         # A fault that was still being applied when the main phase ended is part of the run too.
         applied_ns = event.time if event.time < ends_ns else earliest_ns
         waits_for_trigger = not DELAYED_DETAILS.isdisjoint(exact)
         at_ns = earliest_ns if start_at_request or waits_for_trigger else applied_ns
-        healed_ns = min(ended_ns.get(event.fault, ends_ns), ends_ns)
+        healed_ns = min(end_requests.get(event.fault, ends_ns), ends_ns)
         until_ns = max(healed_ns, applied_ns + 1)  # a fault must end after it begins
         at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
         strict = cuts_power(event.f, exact) and was_strict(event.value)
@@ -85,13 +86,13 @@ def _begun(history: History) -> Iterator[Event]:
     the trigger injects them again."""
     begins = [event for event in history.nemesis if event.fault is not None and _action(event) == "begin"]
     begins = [event for event in begins if TRIGGERED_BY not in event.value]
-    decided = {event.fault for event in begins if event.type is not EventType.INVOKE}
+    with_outcome = {event.fault for event in begins if event.type is not EventType.INVOKE}
     for event in begins:
         if event.type is EventType.OK:
             yield event
-        elif event.fault not in decided:
+        elif event.fault not in with_outcome:
             with suppress(BadInput):  # some faults choose their targets only while they are applied
-                _details(event, {})  # raises if the event has no targets
+                _details(event, node_roles={})  # raises if the event has no targets
                 yield event
 
 
@@ -119,7 +120,8 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
                 until_ns = outcome.time
             until_ns = max(min(until_ns, ends_ns), event.time + 1)
             at_s, until_s = (event.time - begins_ns) / NS, (until_ns - begins_ns) / NS
-            faults.append(ScriptedFault(at_s, until_s, event.f, exact=_details(event, {}), note=_note(event)))
+            exact = _details(event, node_roles={})
+            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event)))
     return Script(tuple(faults), tuple(_operations(history, begins_ns, ends_ns)))
 
 
@@ -153,20 +155,21 @@ def _request_times(history: History, action: str) -> dict[str, int]:
     return times
 
 
-def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
-    """Returns a fault's keys for a schedule, with the roles that `names` gives in place of node names."""
+def _details(event: Event, node_roles: Mapping[str, str]) -> Mapping[str, Any]:
+    """Returns a fault's keys for a schedule, in which each node of `node_roles` is replaced by its role."""
     kind: Any = MethodFault if METHOD in event.value else plugins.load("fault", event.f)
     if "group" in event.value:  # use the roles within that group, whose keys have the form NODE@GROUP
         suffix = f"@{event.value['group']}"
-        names = {name.removesuffix(suffix): role for name, role in names.items() if name.endswith(suffix)} or names
+        in_group = {name.removesuffix(suffix): role for name, role in node_roles.items() if name.endswith(suffix)}
+        node_roles = in_group or node_roles
     try:
         details = kind.to_schedule(event.value)
         # A fault on all nodes keeps their names, because roles would only make it wait for a leader. So does a kind
-        # with a stage, which hits each node once: after a change of leader, two roles could name the same node.
-        if set(details.get("nodes", ())) == set(names) or stage_of(kind):
-            names = {}
+        # that must hit each node once (`stage_of`): after a change of leader, two roles could name the same node.
+        if set(details.get("nodes", ())) == set(node_roles) or stage_of(kind):
+            node_roles = {}
         verbatim = event.value["arguments"] if kind is MethodFault else {}  # the method would not understand a role
-        return {name: _substitute_roles(value, names) for name, value in details.items()} | verbatim
+        return {name: _substitute_roles(value, node_roles) for name, value in details.items()} | verbatim
     except (KeyError, TypeError, ValueError) as error:
         raise BadInput(
             f"Event {event.index} cannot be replayed: it does not record the targets of the {event.f} fault."
@@ -174,7 +177,10 @@ def _details(event: Event, names: Mapping[str, str]) -> Mapping[str, Any]:
 
 
 def _on_leader_of_role(details: Mapping[str, Any], event: Event) -> Mapping[str, Any]:
-    """Aims a variant such as "leader@etcd" at that role's leader again. No status poll shows who that was."""
+    """Makes a fault with a variant such as "leader@etcd" target that role's leader, rather than the recorded node.
+
+    `_details` cannot do this, because status polls do not show the leader of such a role. Other faults stay the same.
+    """
     variant, _, role = str(event.value.get("variant")).partition(IN_ROLE)
     if not role or not variant.endswith(LEADER):
         return details
@@ -183,11 +189,11 @@ def _on_leader_of_role(details: Mapping[str, Any], event: Event) -> Mapping[str,
     return {name: replacements.get(name, value) for name, value in details.items()}
 
 
-def _substitute_roles(value: Any, names: Mapping[str, str]) -> Any:
+def _substitute_roles(value: Any, node_roles: Mapping[str, str]) -> Any:
     """Replaces node names with roles in one parameter of a fault."""
     if isinstance(value, list | tuple):
-        return [_substitute_roles(part, names) for part in value]
-    return names.get(value, value) if isinstance(value, str) else value
+        return [_substitute_roles(part, node_roles) for part in value]
+    return node_roles.get(value, value) if isinstance(value, str) else value
 
 
 def _action(event: Event) -> str:

@@ -69,6 +69,7 @@ class Occurrences(NamedTuple):
 
     @property
     def address(self) -> str:
+        """The query string from which `failure_page` rebuilds the failure."""
         return urlencode({name: part for name, part in msgspec.structs.asdict(self.failure).items() if name != "id"})
 
     @property
@@ -89,25 +90,25 @@ def failure_list(request: Request) -> Response:
     with store.index() as index:
         in_runs, failed_runs = index.failures(), index.runs(Filters(verdict=Verdict.INVALID))
     nightly = store.nightly_results()
-    bugs = merge_groups(
+    run_bugs = merge_groups(
         [
             *(group for run in failed_runs for group in restore_groups(run.failures)),
             *(group for result in nightly for run in result.runs for group in run.groups),
         ]
     )
-    groups = _group(_merge(in_runs, failure_histories(nightly)), bugs)
+    groups = _group(_merge(in_runs, failure_histories(nightly)), run_bugs)
     searched = _searched_bugs(store)
-    others = []
-    for group in groups:  # a bug that a search has listed gets no second row for the nights that showed it
+    not_searched = []
+    for group in groups:  # a bug that a search has listed gets no second row for the runs and nights that showed it
         if bug := next((each for each in searched if each.is_same(group.clearest.failure)), None):
             bug.elsewhere.append(group.clearest)
         else:
-            others.append(group)
+            not_searched.append(group)
     return render(
         request,
         "failures.html.j2",
         searched=searched,
-        groups=others,
+        groups=not_searched,
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
     )
@@ -133,7 +134,7 @@ class SearchedBug:
 
 
 def _searched_bugs(store: RunStore) -> list[SearchedBug]:
-    """Returns the bugs of the latest searches. Those that have the same name and class share a row."""
+    """Returns the bugs of the latest searches. Those with the same system and `group_key` share a row."""
     bugs: dict[tuple[str, ...], SearchedBug] = {}
     for folder in list_searches(store.searches)[:MAX_RESULTS]:
         with suppress(BadInput):

@@ -77,6 +77,7 @@ _UNSEEN_SYNCS: Final = (
 )
 
 ANY: Final = ("*",)
+"""The glob patterns that match every file."""
 
 
 async def wait_for_disk(node: Node) -> None:
@@ -93,7 +94,9 @@ async def request_disk(node: Node, *requests: dict[str, Any] | str) -> list[Deta
 
 
 async def wait_for_call(node: Node, step: Step, watch: dict[str, Any], within_s: float) -> Details:
-    """Returns the call that a watch has found, or nothing. Raises FaultError or ControlError."""
+    """Waits for a disk call that matches `watch` (node_image/disk/held_calls.py) and the step's crash points.
+
+    Returns the call, or an empty dict if none came in time. Raises FaultError or ControlError."""
 
     async def wait(**points: Sequence[object]) -> Details:
         request = msgspec.json.encode({"do": "watch", "within_s": within_s, **watch, **points})
@@ -103,7 +106,7 @@ async def wait_for_call(node: Node, step: Step, watch: dict[str, Any], within_s:
         return await wait(
             among=[*map(read_crash_point, step.points)], not_among=[*map(read_crash_point, step.other_than)]
         )
-    except FaultError:  # an --image may have the disk of an earlier release
+    except FaultError:  # an --image may have the disk of an earlier release, which takes the points as text
         return await wait(points=step.points, other_than=step.other_than)
 
 
@@ -174,7 +177,7 @@ class DiskCapability(NodeCapability):
         return node.name in self._in_use
 
     async def _restart_after(self, before: Evidence, names: Collection[str]) -> Evidence:
-        """Restarts these nodes' servers if the previous step was effective."""
+        """Restarts these nodes' servers if the step that gave the evidence `before` was effective, and merges both."""
         if not before.effective:
             return before
         started = await self._processes.restart(names)
@@ -230,7 +233,9 @@ class ShellPower(DiskCapability):
         return await self._each(self._nodes, self._verify, "verify")
 
     async def _cut(self, node: Node, after_effects: int | None, torn: Torn, everywhere: bool) -> Details:
-        """Cuts one node's power. `everywhere` is True if all nodes lose power together."""
+        """Cuts one node's power: during a sync if `torn`, after `after_effects` disk calls, or else at once.
+
+        `everywhere` is True if all nodes lose power together."""
         # A supporting node that has written nothing, such as a cache, must not make a failure everywhere ineffective.
         may_be_unused = node.layout.data_optional or (everywhere and node.layout.supporting_ports is not None)
         if may_be_unused and not await self._is_disk_used(node):
@@ -356,7 +361,7 @@ class ShellDisks(CorruptibleDisks):
 
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
         await self._check_disk_used(node)
-        restarts = failure is DiskFailure.READS  # a running server may never read its files
+        restarts = failure is DiskFailure.READS  # a running server may never read its files, but a starting one must
         process = await self._kill(node) if restarts else {"pid": await node_pid(self._system, node)}
         _, probe = await request_disk(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
         self._failed.add(node.name)

@@ -1,12 +1,13 @@
 """Injects and verifies packet faults: loss, duplication, corruption, delay, reordering, bandwidth limits and clogs.
 
+A *clog* makes all packets of a link wait until the fault ends. A *hold* does the same to one TCP connection.
+
 Faults on the same link are combined and heal independently. Pings from the source must show each requested effect;
 corruption is verified by the receiver's checksum errors. After healing, pings must return once, in order and as fast as
 before. Links on which another fault hides these effects are not measured.
 
 The evidence of injecting and of healing also counts the packets other than pings that the fault has affected so far.
-Pings cannot show a fault that holds back one connection. Its evidence is the number of held packets, as counted by the
-program that impairs them on the receiving node.
+Pings cannot show a hold. Its evidence is the number of held packets, as counted on the receiving node.
 """
 
 from __future__ import annotations
@@ -60,12 +61,13 @@ class ShellPackets:
         self._world = world
         self._nodes = by_name(nodes)
         self._queue = queueing or Queueing(self._nodes)
-        self._active: dict[str, dict[Link, Impairment]] = {}
+        self._impairments: dict[str, dict[Link, Impairment]] = {}
+        """What each fault does to its links. A fault stays here until its healing is verified."""
         self._healing: set[str] = set()
         """Faults that were removed but whose healing is not verified yet."""
         self._locks = {name: Lock(world) for name in self._nodes}
         """Serialises updates per node, so that the latest one wins."""
-        self._kernels: dict[str, dict[str, Any]] = {}
+        self._initial_kernel_counters: dict[str, dict[str, Any]] = {}
         """The kernel counters at the start of each fault, by node."""
         self._initial_checksum_errors: dict[str, dict[str, int]] = {}
         """The ICMP checksum errors at the start of each fault, by node."""
@@ -82,24 +84,24 @@ class ShellPackets:
                 async with self._baseline_lock:
                     await self._measure_baseline()
             # Recorded first, so that a partly applied fault is healed too.
-            self._active[fault] = dict.fromkeys(links, impairment)
+            self._impairments[fault] = dict.fromkeys(links, impairment)
             return await self._impair(fault, sorted(links))
         except FaultError as error:
             return evidence({}, [str(error)])
 
     async def verify_active(self, fault: str) -> Evidence:
-        return await self._on_targets(fault, lambda name: self._intact(name, fault), "verify")
+        return await self._on_targets(fault, lambda name: self._verify_rules(name, fault), "verify")
 
     async def heal(self, fault: str) -> Evidence:
-        if not self._holds_connection(fault):
+        if not self._is_hold(fault):
             with suppress(FaultError):  # the rules are gone if adding them failed, or if this is not the first attempt
                 self._affected[fault] = await self._count_affected(fault)
         self._healing.add(fault)
         removed = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
         if not removed.effective:
             return removed
-        links = self._active.get(fault, {})
-        if self._holds_connection(fault):
+        links = self._impairments.get(fault, {})
+        if self._is_hold(fault):
             self._affected.setdefault(fault, {AFFECTED: _held_packets(links, removed.details["nodes"])})
         try:
             measured, errors = await self._verify_unimpaired(
@@ -124,23 +126,28 @@ class ShellPackets:
 
     # Adding, removing
 
-    def _holds_connection(self, fault: str) -> bool:
-        return any(impairment.connection for impairment in self._active.get(fault, {}).values())
+    def _is_hold(self, fault: str) -> bool:
+        return any(impairment.connection for impairment in self._impairments.get(fault, {}).values())
 
     def _forget(self, fault: str) -> None:
-        for by_fault in (self._active, self._kernels, self._initial_checksum_errors, self._affected):
+        for by_fault in (
+            self._impairments,
+            self._initial_kernel_counters,
+            self._initial_checksum_errors,
+            self._affected,
+        ):
             by_fault.pop(fault, None)
         self._healing.discard(fault)
 
     async def _impair(self, fault: str, links: Sequence[Link]) -> Evidence:
-        corrupted = {link.target for link in links if self._active[fault][link].corrupt}
+        corrupted = {link.target for link in links if self._impairments[fault][link].corrupt}
         self._initial_checksum_errors[fault] = await self._checksum_errors(corrupted)
         start_ns = self._world.now()
         applied = await self._on_targets(fault, lambda name: self._add(name, fault), "impair")
         if not applied.effective:
             return applied
         timing = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3), **took_effect(self._world, start_ns)}
-        if self._holds_connection(fault):
+        if self._is_hold(fault):
             return evidence(applied.details | timing | {AFFECTED: by_link(dict.fromkeys(links, 0))}, [])
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
         result = await self._verify(fault, links)
@@ -150,64 +157,76 @@ class ShellPackets:
         return Evidence(effective=result.effective, details=details, reason=result.reason)
 
     async def _count_affected(self, fault: str) -> Details:
-        links = self._active.get(fault, {})
+        links = self._impairments.get(fault, {})
         targets = sorted({link.target for link in links})
         counts = {name: self._queue.count_queued(name, fault, _sources(links, name)) for name in targets}
         return affected_evidence(await gather(self._world, counts, name="count"))
 
     async def _verify(self, fault: str, links: Sequence[Link]) -> Evidence:
-        """Measures a fault's effects on the links where no other fault hides them."""
-        own = self._active[fault]  # this fault's impairment of each link
+        """Measures a fault's effects on its links, except where another fault's partition or clog hides them."""
+        expected = self._impairments[fault]
         total = {link: self._total_impairment(link) for link in links}
-        measured = await self._measure(own, total)
-        cut = await self._cut(link for link in links if not measured[link]["answered"])
-        clogged = [link for link in links if total[link].clogged and not own[link].clogged]
-        open_links = [link for link in links if link not in cut and link not in clogged]
-        corrupting = [link for link in open_links if own[link].corrupt and not total[link].clogged]
+        measured = await self._measure(expected, total)
+        cut = await self._partitioned(link for link in links if not measured[link]["answered"])
+        clogged_by_others = [link for link in links if total[link].clogged and not expected[link].clogged]
+        measurable = [link for link in links if link not in cut and link not in clogged_by_others]
+
+        # A clogged link delivers no packet, so its receiver cannot count checksum errors.
+        corrupting = [link for link in measurable if expected[link].corrupt and not total[link].clogged]
         checksum_errors = await self._new_checksum_errors(fault, {link.target for link in corrupting})
-        hidden = {"cut": [link.label for link in cut], "clogged": [link.label for link in clogged]}
-        details = {"links": by_link(measured), "checksum_errors": checksum_errors, **hidden}
-        missing = {link: missing_effect(measured[link], own[link], total[link]) for link in open_links}
-        errors = [f"{link.label} {error}" for link, error in missing.items() if error]
-        if not open_links:
-            errors.append("other faults cut or clog all of these links")
-        non_empty = {name: value for name, value in details.items() if value}
-        return evidence(non_empty, errors + missing_checksum_errors(checksum_errors))
+
+        missing = {link: missing_effect(measured[link], expected[link], total[link]) for link in measurable}
+        problems = [f"{link.label} {problem}" for link, problem in missing.items() if problem]
+        if not measurable:
+            problems.append("other faults cut or clog all of these links")
+        problems += missing_checksum_errors(checksum_errors)
+
+        details = {
+            "links": by_link(measured),
+            "checksum_errors": checksum_errors,
+            "cut": [link.label for link in cut],
+            "clogged": [link.label for link in clogged_by_others],
+        }
+        return evidence({name: value for name, value in details.items() if value}, problems)
 
     async def _add(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
-            response = await self._queue.add_fault(name, fault, _sources(self._active[fault], name), self._peers(name))
-            self._kernels.setdefault(fault, {})[name] = response.pop("kernel", {})
+            response = await self._queue.add_fault(
+                name, fault, _sources(self._impairments[fault], name), self._totals_by_source(name)
+            )
+            self._initial_kernel_counters.setdefault(fault, {})[name] = response.pop("kernel", {})
             return response
 
-    async def _intact(self, name: str, fault: str) -> Details:
+    async def _verify_rules(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
             return await self._queue.verify_active(name, fault)
 
     async def _remove(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
-            response = await self._queue.remove_fault(name, fault, self._peers(name))
-            before = self._kernels.get(fault, {}).get(name, {})
+            response = await self._queue.remove_fault(name, fault, self._totals_by_source(name))
+            before = self._initial_kernel_counters.get(fault, {}).get(name, {})
             after = response.pop("kernel", {})
             increases = {counter: value - before.get(counter, value) for counter, value in after.items()}
             return response | {"kernel": increases}
 
-    def _peers(self, name: str) -> dict[str, Impairment]:
+    def _totals_by_source(self, name: str) -> dict[str, Impairment]:
         """Returns the total impairment of each link to this node, by source."""
-        links = {link for fault in self._applied_faults() for link in self._active[fault]}
+        links = {link for fault in self._applied_faults() for link in self._impairments[fault]}
         return {source: self._total_impairment(Link(source, name)) for source in _sources(links, name)}
 
     def _total_impairment(self, link: Link) -> Impairment:
         """Combines the impairments of all faults on a link."""
-        return combine(self._active[fault][link] for fault in self._applied_faults() if link in self._active[fault])
+        return combine(
+            self._impairments[fault][link] for fault in self._applied_faults() if link in self._impairments[fault]
+        )
 
     def _applied_faults(self) -> list[str]:
-        """Returns the active faults that are not being healed."""
-        return sorted(self._active.keys() - self._healing)
+        """Returns the faults whose removal has not begun."""
+        return sorted(self._impairments.keys() - self._healing)
 
     async def _on_targets(self, fault: str, action: Callable[[str], Awaitable[Details]], name: str) -> Evidence:
         """Runs an action on each node that receives packets affected by the fault."""
-        targets = sorted({link.target for link in self._active.get(fault, {})})
+        targets = sorted({link.target for link in self._impairments.get(fault, {})})
         response = await on_each(self._world, {target: action(target) for target in targets}, name=name)
         return Evidence(effective=response.effective, details={"nodes": response.details}, reason=response.reason)
 
@@ -222,12 +241,16 @@ class ShellPackets:
             for link in self._all_links()
             if link not in self._baseline_ms and self._total_impairment(link) is NO_IMPAIRMENT
         ]
-        if not unknown or (self._baseline_ms and self._active):
+        if not unknown or (self._baseline_ms and self._impairments):
             return
-        free = dict.fromkeys(unknown, NO_IMPAIRMENT)
-        for link, measured in (await self._measure(free, free)).items():
+        for link, measured in (await self._measure_unimpaired(unknown)).items():
             if "round_trip_ms" in measured:
                 self._baseline_ms[link] = measured["round_trip_ms"][0]
+
+    async def _measure_unimpaired(self, links: Iterable[Link]) -> dict[Link, PingStats]:
+        """Pings links that should have no impairment. "shown" then means that the pings returned normally."""
+        unimpaired = dict.fromkeys(links, NO_IMPAIRMENT)
+        return await self._measure(expected=unimpaired, total=unimpaired)
 
     async def _measure(
         self, expected: Mapping[Link, Impairment], total: Mapping[Link, Impairment]
@@ -250,10 +273,10 @@ class ShellPackets:
         response, _ = await run_program(self._nodes[source], PROGRAM, "measure", {"links": links, "seconds": seconds})
         return {by_address[address]: stats for address, stats in response.items()}
 
-    async def _cut(self, silent: Iterable[Link]) -> list[Link]:
-        """Returns the links that are fully partitioned rather than merely lossy."""
+    async def _partitioned(self, links: Iterable[Link]) -> list[Link]:
+        """Returns those of the links that a partition cuts. Packet faults never affect the probes that show this."""
         requests: dict[str, dict[str, Node]] = {}
-        for source, target in silent:
+        for source, target in links:
             requests.setdefault(source, {})[target] = self._nodes[target]
         ports = self._queue.probes
         probes = {
@@ -274,16 +297,17 @@ class ShellPackets:
 
     async def _verify_unimpaired(self, links: Iterable[Link]) -> tuple[dict[Link, PingStats], list[str]]:
         """Measures healed links. Returns the statistics, and an error for each link that is still impaired."""
-        listed = sorted(links)
-        free = dict.fromkeys(listed, NO_IMPAIRMENT)
-        measured = await self._measure(free, free)
-        slow = [link for link in listed if not measured[link]["shown"] or self._slower(link, measured[link])]
-        cut = await self._cut(slow)
-        return measured, [f"{link.label} is still impaired: {measured[link]}" for link in slow if link not in cut]
+        measured = await self._measure_unimpaired(links)
+        abnormal = [link for link, stats in measured.items() if not self._is_normal(link, stats)]
+        cut = await self._partitioned(abnormal)  # a partition is another fault's doing
+        return measured, [f"{link.label} is still impaired: {measured[link]}" for link in abnormal if link not in cut]
 
-    def _slower(self, link: Link, measured: PingStats) -> bool:
+    def _is_normal(self, link: Link, measured: PingStats) -> bool:
+        """Returns True if a link's pings returned normally, and as fast as its baseline if it has one."""
+        if not measured["shown"]:
+            return False
         baseline_ms = self._baseline_ms.get(link)
-        return baseline_ms is not None and measured["round_trip_ms"][0] > baseline_ms + BASELINE_TOLERANCE_S * 1000
+        return baseline_ms is None or measured["round_trip_ms"][0] <= baseline_ms + BASELINE_TOLERANCE_S * 1000
 
     def _all_links(self) -> list[Link]:
         return [Link(source, target) for source in self._nodes for target in self._nodes if source != target]

@@ -43,7 +43,7 @@ class ShellNetwork:
         detector: BypassDetector | None = None,
     ) -> None:
         self._world = world
-        self._blocker = barrier or PacketFilter()
+        self._barrier = barrier or PacketFilter()
         self._detector = detector
         self._nodes = by_name(nodes)
         self._cuts: dict[str, frozenset[Link]] = {}
@@ -62,7 +62,7 @@ class ShellNetwork:
 
     async def _cut(self, fault: str, links: frozenset[Link]) -> Evidence:
         sources = self._sources_by_target(links)
-        blocks = {name: self._blocker.block(self._nodes[name], fault, sources[name]) for name in sources}
+        blocks = {name: self._barrier.block(self._nodes[name], fault, sources[name]) for name in sources}
         start_ns = self._world.now()
         await gather(self._world, blocks, name="cut")
         blocked = took_effect(self._world, start_ns)
@@ -82,19 +82,19 @@ class ShellNetwork:
         self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]]
     ) -> Evidence:
         outcomes = await self._probe(links, CUT_PROBE_S)
-        held = await self._count(fault, sources)
+        traffic = await self._count(fault, sources)  # what the rules have blocked, by target and source
         reached = [f"{link.source} still reaches {link.target}" for link in outcomes if outcomes[link] != SILENT]
         unverified = [
             f"{link.target} has dropped nothing from {link.source}"
             for link in sorted(links)
-            if not held[link.target][link.source].total and not self._others_cut(link, fault)
+            if not traffic[link.target][link.source].total and not self._others_cut(link, fault)
         ]
-        totals = {target: {source: each.total for source, each in held[target].items()} for target in held}
-        details = {"probes": by_link(outcomes), self._blocker.counter_key: totals, **affected_evidence(held)}
+        totals = {target: {source: each.total for source, each in traffic[target].items()} for target in traffic}
+        details = {"probes": by_link(outcomes), self._barrier.counter_key: totals, **affected_evidence(traffic)}
         return evidence(details, reached + unverified)
 
     async def _count(self, fault: str, sources: Mapping[str, Mapping[str, Node]]) -> dict[str, Mapping[str, Traffic]]:
-        counts = {name: self._blocker.held(self._nodes[name], fault, sources[name]) for name in sources}
+        counts = {name: self._barrier.held(self._nodes[name], fault, sources[name]) for name in sources}
         return await gather(self._world, counts, name="count")
 
     async def heal(self, fault: str) -> Evidence:
@@ -113,20 +113,20 @@ class ShellNetwork:
         bypasses = await self._bypasses(fault, links)
         with suppress(FaultError):  # the rules are gone if the cut failed, or if this is not the first attempt
             self._affected[fault] = affected_evidence(await self._count(fault, sources))
-        unblocks = {target: self._blocker.unblock(self._nodes[target], fault) for target in sources}
+        unblocks = {target: self._barrier.unblock(self._nodes[target], fault) for target in sources}
         start_ns = self._world.now()
         await gather(self._world, unblocks, name="heal")
         # Only the first attempt's time counts, because a later one finds the rules already gone.
         unblocked = self._unblocked.setdefault(fault, took_effect(self._world, start_ns))
         leftovers = await self._leftovers(sources.keys())
         outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
-        kept = [
+        rule_errors = [
             f"{name} still has the rules of {fault}"
             for name in leftovers
-            if self._blocker.rule_name(fault) in leftovers[name]
+            if self._barrier.rule_name(fault) in leftovers[name]
         ]
-        details = {"probes": by_link(outcomes), "rules_left": kept, **({BYPASS: bypasses} if bypasses else {})}
-        return evidence(details | unblocked | self._affected.get(fault, {}), kept + unreachable_errors(outcomes))
+        details = {"probes": by_link(outcomes), "rules_left": rule_errors, **({BYPASS: bypasses} if bypasses else {})}
+        return evidence(details | unblocked | self._affected.get(fault, {}), rule_errors + unreachable_errors(outcomes))
 
     async def verify_healed(self) -> Evidence:
         pairs = [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
@@ -135,8 +135,10 @@ class ShellNetwork:
             outcomes = await self._probe(pairs, HEALED_PROBE_S)
         except FaultError as error:
             return evidence({}, [str(error)])
-        kept = [f"{name} still has the rules {', '.join(leftovers[name])}" for name in leftovers if leftovers[name]]
-        return evidence({"probes": by_link(outcomes)}, kept + unreachable_errors(outcomes))
+        rule_errors = [
+            f"{name} still has the rules {', '.join(leftovers[name])}" for name in leftovers if leftovers[name]
+        ]
+        return evidence({"probes": by_link(outcomes)}, rule_errors + unreachable_errors(outcomes))
 
     def _sources_by_target(self, links: Iterable[Link]) -> dict[str, dict[str, Node]]:
         sources: dict[str, dict[str, Node]] = {}
@@ -160,13 +162,13 @@ class ShellNetwork:
         targets: dict[str, dict[str, Node]] = {}
         for source, target in sorted(links):
             targets.setdefault(source, {})[target] = self._nodes[target]
-        probes = {name: self._blocker.probe(self._nodes[name], targets[name], timeout_s=timeout_s) for name in targets}
+        probes = {name: self._barrier.probe(self._nodes[name], targets[name], timeout_s=timeout_s) for name in targets}
         outcomes = await gather(self._world, probes, name="probe")
         return {Link(source, target): outcomes[source][target] for source in outcomes for target in outcomes[source]}
 
     async def _leftovers(self, names: Iterable[str]) -> dict[str, list[str]]:
         return await gather(
-            self._world, {name: self._blocker.leftovers(self._nodes[name]) for name in names}, name="rules"
+            self._world, {name: self._barrier.leftovers(self._nodes[name]) for name in names}, name="rules"
         )
 
 

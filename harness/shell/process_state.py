@@ -35,9 +35,10 @@ async def cpu_wait_s(node: Node, pid: int) -> float:
 
 
 async def is_ignored_by_pid_1(node: Node, pid: int, name: str) -> bool:
-    """Returns True if this process neither handles nor awaits a signal, which the kernel would then drop for PID 1.
+    """Returns True if the signal `name` would have no effect on this process, were it PID 1 of a container.
 
-    A process in sigtimedwait(2), such as tini, does not show which signals it awaits, so it gets them all."""
+    The kernel drops a signal to PID 1, other than SIGKILL, unless the process catches, blocks or awaits that signal.
+    A process in sigtimedwait(2), such as tini, does not show which signals it awaits, so it is assumed to await all."""
     number = name if name.isdecimal() else f"$(bash -c 'kill -l \"$0\"' {shlex.quote(name)})"
     masks = f"awk '/^Sig(Cgt|Blk)/ {{print $2}}' /proc/{pid}/status"
     fields = (await run(node, f"echo {number} $({masks}) $(cat /proc/{pid}/wchan)")).split()
@@ -49,17 +50,18 @@ async def is_ignored_by_pid_1(node: Node, pid: int, name: str) -> bool:
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
-    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and returns the state."""
+    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and returns the state.
+
+    The pattern is matched against the output of `state_command`, so "''|Z|X" waits until the process has exited."""
     send = f"kill -{name} {pid} 2>/dev/null"
     if node.server is not None:
         # The main process may be only an entrypoint script. The second pass catches a child forked during the first.
         send = f"for _ in 1 2; do kill -{name} $({node.server.list_pids}) 2>/dev/null; done"
-    script = (
-        f"{send}; n=0; "
-        f'while s=$({state_command(pid)}); case "$s" in {until}) false;; *) true;; esac && [ $n -lt {_POLLS} ]; '
-        f'do n=$((n+1)); sleep {_POLL_S}; done; echo "$s"'
-    )
-    return state_letter(await run(node, script))
+    read_state = f"s=$({state_command(pid)})"
+    stop_if_reached = f'case "$s" in {until}) break;; esac'
+    stop_if_late = f"[ $n -lt {_POLLS} ] || break"
+    wait = f"n=0; while true; do {read_state}; {stop_if_reached}; {stop_if_late}; n=$((n+1)); sleep {_POLL_S}; done"
+    return state_letter(await run(node, f'{send}; {wait}; echo "$s"'))
 
 
 def state_letter(output: str) -> str:

@@ -20,6 +20,7 @@ PID_FILE: Final = "server.pid"
 EXITS_FILE: Final = "server.exits"
 """The file in the state directory to which node-start appends each exit of the server."""
 _UPTIME_STEP_NS: Final = 10_000_000
+"""The resolution of /proc/uptime."""
 PROGRAMS: Final = "programs"
 """The subdirectory of the code directory that holds the `--server` executable."""
 
@@ -89,13 +90,19 @@ async def node_pid(system: System, node: Node) -> int | None:
 
 
 async def read_exits(node: Node, now: Callable[[], int], *, skip: int = 0) -> list[ServerExit]:
-    """Returns the exits of a node's server after the first `skip`, timed by the clock `now`. Raises CannotRun."""
+    """Returns the exits of a node's server after the first `skip`, timed by the clock `now`. Raises CannotRun.
+
+    In EXITS_FILE, each exit is a line "exit CODE START END", followed by the end of the log, indented by a space.
+    START and END are in seconds of the node's uptime. Their age now gives their time on the harness's clock."""
     if node.server is not None:
         return (await node.server.exits(now))[skip:]
-    file, sent = shlex.quote(f"{node.layout.state}/{EXITS_FILE}"), now()
+    file = shlex.quote(f"{node.layout.state}/{EXITS_FILE}")
+    sent = now()
     output = await run_checked(node, "read the server's exits", f"cat {file} 2>/dev/null; cat /proc/uptime")
-    received, (records, _, uptime) = now(), output.rstrip().rpartition("\n")
-    uptime_s, exits = float(uptime.split()[0]), []
+    received = now()  # the node read its uptime between `sent` and `received`
+    records, _, uptime = output.rstrip().rpartition("\n")
+    uptime_s = float(uptime.split()[0])
+    exits = []
     for record in f"\n{records}".split("\nexit ")[1 + skip :]:
         header, *log = record.split("\n")
         code, *times = header.split()

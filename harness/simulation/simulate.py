@@ -3,7 +3,7 @@
     choose random settings -> start -> wait for a leader -> clients and faults -> heal -> final reads -> final checks
 
 The coordinator is the same as in real runs. Each violated invariant is recorded as a finding. A safety violation also
-ends the run at once, unless it is an expected one that has done no harm yet.
+ends the run at once, unless `--expected` covers it and it has done no harm yet.
 """
 
 from __future__ import annotations
@@ -141,9 +141,9 @@ class Simulation:
         self.tracks_windows = False
         """Set this before `run` to get `Simulated.windows` even without triggers."""
         self._windows: WindowTracker | None = None
-        self._healed = False
+        self._final_reads_began = False
         self._final_reads: Counter[EventType] = Counter()
-        self._delaying: list[SimulatorViolation] = []
+        self._blocking_findings: list[SimulatorViolation] = []
         """The findings that are unexpected, or may stall the cluster. After one, the final checks prove nothing."""
         self._implementation = implementation or open_implementation(plan)
         try:
@@ -260,13 +260,13 @@ class Simulation:
 
     async def _run_with_final_checks(self, coordinator: Coordinator) -> None:
         report = partial(self._find, "quiescence")
-        checks = FinalChecks(self.cluster, report, self._delaying, self._note)
+        checks = FinalChecks(self.cluster, report, self._blocking_findings, self._note)
 
         async def before_restart() -> bool:
             await self._check_recovery(coordinator)
             with self._phase(PROBING):
                 await checks.before_restart(with_faults=bool(self._plan.kinds or self._plan.script))
-            return not self._delaying
+            return not self._blocking_findings
 
         await coordinator.run(before_restart)
         if coordinator.restarted:
@@ -310,7 +310,7 @@ class Simulation:
 
     def _observe(self, event: Event) -> None:
         """Counts the outcomes of the final reads."""
-        if self._healed and event.process != NEMESIS:
+        if self._final_reads_began and event.process != NEMESIS:
             # A working cluster may report an expired session or lease. The final checks test that leases can be held.
             answered = event.error in ("session-expired", "lease-expired")
             self._final_reads[EventType.OK if answered else event.type] += 1
@@ -319,8 +319,8 @@ class Simulation:
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
         phase: dict[str, Any] = {"name": name, "begin": self._world.now()}
         self.outcome.phases.append(phase)
-        self._healed = self._healed or name == "final reads"
-        if self._healed and self._windows is not None:
+        self._final_reads_began = self._final_reads_began or name == "final reads"
+        if self._final_reads_began and self._windows is not None:
             self._windows.stop()
         try:
             yield
@@ -337,7 +337,7 @@ class Simulation:
         finding = SimulatorViolation(kind, text, self._world.now(), rule, details)
         self.outcome.findings.append(finding)
         if may_delay(rule) or not self._is_expected(kind, rule, text):
-            self._delaying.append(finding)
+            self._blocking_findings.append(finding)
 
     def _tolerate(self, hazard: ViolationReport) -> bool:
         """Returns True if the run may go on after a violation that did no harm yet. Each rule is recorded once."""

@@ -4,6 +4,9 @@ One event loop handles all requests. A power failure therefore kills the server 
 step, and requests that the kernel has already queued fail.
 
 The kernel caches nothing beyond one open of a file, so the next process sees the full effect of a crash or fault.
+
+A fault can wait for the server's calls in two ways. `FileSystem.trigger` is a power cut that is deferred for a number
+of calls. `FileSystem.calls` holds, stalls or fails one particular call (held_calls.py).
 """
 
 from __future__ import annotations
@@ -55,7 +58,7 @@ class Faults:
 
 @dataclass
 class PowerCut:
-    """A request to cut the power. `pid` is the server to kill, and the next four fields go to `Volume.lose_power`."""
+    """A request to cut the power. `pid` is the server to kill. `Volume.lose_power` explains what is lost."""
 
     pid: int
     rng: Random
@@ -104,7 +107,7 @@ class FileSystem:
         """The calls that a real file system would have served, with the time at which each was last refused."""
         self._store_path = store_path
         self._positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
-        """The volume's position (the number of its latest change) in each of the last seconds."""
+        """The volume's position (the number of its latest change) in each of the last seconds, oldest first."""
         self._rng = Random()
         self._handles: dict[int, _Handle] = {}
         self._last_handle = 0
@@ -237,7 +240,8 @@ class FileSystem:
     async def _write_mapped_pages(self, inode: Inode, handle: int, offset: int, data: bytes) -> None:
         """Accepts the pages of a shared mapping, or drops them if the power has failed since they were mapped.
 
-        An error is left to the next sync, because the kernel would remember it beyond a power failure."""
+        It never raises, because the kernel would remember the error beyond a power failure. The next sync reports it.
+        A power failure closes all handles, and may happen while this call waits."""
         if handle not in self._handles:
             return
         error = None
@@ -393,7 +397,9 @@ class FileSystem:
         fail_if(needs_space and self.faults.no_space, errno.ENOSPC)
 
     async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
-        """Records a call and lets triggers act on it. Returns the errno with which it must fail, if any."""
+        """Records the call `name` on an inode, or on its directory `entry`, and lets waiting faults act on the call.
+
+        Returns the errno with which it must fail, if any. Raises OSError if the power is off or fails meanwhile."""
         outage = self.outage
         if self.calls.held is not None:
             await self.calls.wait_for_turn()

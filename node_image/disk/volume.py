@@ -68,7 +68,7 @@ class Node:
     stored_size: int = 0
     """The durable size."""
     stored: Extents = field(default_factory=Extents)
-    """The blocks that have durable data. The first write to any other changes the file's metadata."""
+    """The blocks that have durable data. Storing data in any other block changes the file's metadata."""
     changed_at: int = 0
     """The position of the latest change that fsync has to store: of data, names or attributes."""
     allocated_at: int = 0
@@ -89,7 +89,7 @@ class Node:
         return stat.S_ISDIR(self.mode)
 
     def mark_dirty(self, pages: Iterable[int]) -> None:
-        """Lets the next sync store what a failed one has left in these pages."""
+        """Turns the `cached_only` writes of these pages into unsynced changes again, for the next sync to store."""
         self.changes += [self.cached_only.pop(page) for page in pages if page in self.cached_only]
 
 
@@ -148,7 +148,7 @@ class Volume:
         self._committed = 0
         """The position up to which ext4 or XFS would have committed their journal."""
         self._dirty: dict[Inode, int] = {}
-        """The position of each file's first unsynced change, in that order."""
+        """The position of each file's first unsynced change. The file that has waited longest comes first."""
         self._dirty_bytes = 0
         self._paths: dict[Inode, str] = {}
         """The paths that were looked up since a name last changed."""
@@ -319,6 +319,7 @@ class Volume:
     def sync_file(self, inode: Inode, *, data_only: bool = False) -> None:
         """Serves fsync, or with `data_only` fdatasync."""
         node = self._flush(inode)
+        # The journal is committed only if it still holds metadata that this kind of sync has to store.
         metadata_at = node.allocated_at if data_only else max(node.allocated_at, node.changed_at)
         if metadata_at > self._committed:
             self._committed = self.position
@@ -437,14 +438,16 @@ class Volume:
 
         Metadata reaches the disk in order, so the prefix includes every surviving change of a size or a block."""
         journal = self._names.journal
-        if strict:  # POSIX guarantees no such order
+        if strict:  # POSIX guarantees no such order, so any prefix may survive, and no other metadata has to
             return rng.randint(0, len(journal)), 0
         committed = max([self._committed, *(change.at for change in layout_changes)])
         kept_steps = rng.randint(self._names.steps_until(committed), len(journal))
         return kept_steps, max([committed, *(step.at for step in journal[:kept_steps])])
 
     def _discard_changes(self, inode: Inode, node: Node, surviving: Sequence[Change], journal_end: int) -> None:
-        """Discards the changes after the `surviving` ones, except truncations and holes up to `journal_end`."""
+        """Discards the changes after the `surviving` ones, which have already been stored.
+
+        Resizes and holes up to `journal_end` are stored too, because they are metadata that the journal has kept."""
         last = max((change.at for change in surviving), default=0)
         journaled = [each for each in node.changes if last < each.at <= journal_end and not isinstance(each, Write)]
         self._store(inode, node, journaled)

@@ -3,6 +3,16 @@
 One bug usually trips several checkers. A `Failure` is the signature of one such symptom. It never contains a seed, key
 or time, so it can be compared across runs. A `FailureGroup` holds all symptoms of one bug, and is what users see as
 "one failure".
+
+Signatures are compared in several ways, because runs and releases differ in what they know about a failure:
+
+    symptom       what went wrong, with synonymous kinds of anomaly taken as one
+    name_key      the violated invariant or else the kind of anomaly, with the crash site and the trigger
+    group_key     `name_key` and the `--expected` pattern, which together identify a bug
+    has_name_of   like equal `name_key`s, but an unknown site or trigger matches any
+    may_be        the same checker and kind of anomaly, where an unknown invariant, site or trigger matches any
+
+A `run` argument is the content of run.json, of which only the system's name is used.
 """
 
 from __future__ import annotations
@@ -84,9 +94,9 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     def may_be(self, other: Failure) -> bool:
         """Compares two signatures, treating an unknown root cause as compatible with any other."""
-        symptom_of = attrgetter("system", "workload", "checker", "kind")
-        same_symptom = symptom_of(self) == symptom_of(other)
-        return same_symptom and _agree(self.rule, other.rule) and self._details_agree(other)
+        report_of = attrgetter("system", "workload", "checker", "kind")
+        is_same_report = report_of(self) == report_of(other)
+        return is_same_report and _agree(self.rule, other.rule) and self._details_agree(other)
 
     def has_name_of(self, other: Failure) -> bool:
         """Compares `name_key`, treating an unknown crash site or trigger as compatible with any other."""
@@ -164,7 +174,8 @@ def _agree(one: str, other: str) -> bool:
 def _triggers_agree(one: str, other: str) -> bool:
     if _agree(one, other) or UNKNOWN in (one, other):
         return True
-    # For a network or process fault, earlier releases stored a term that is no class, such as "failover".
+    # For a network or process fault, earlier releases stored a term that is no class, such as "failover". So that
+    # class agrees with any such term.
     return {one, other}.intersection(CLASSES) == {NETWORK_OR_PROCESS}
 
 
@@ -352,8 +363,9 @@ def _connected(counterexamples: Sequence[Sequence[int]], circumstances: Sequence
 def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
     """Merges the groups with the same key, in order of first appearance.
 
-    An unexplained group is dropped if another has all its symptoms, unless a search has listed it or only it has a
-    cause. Groups that merely share a symptom stay separate: stale reads and lost writes both make log indexes go back.
+    A group without a violated invariant is dropped if another has all its symptoms. It stays if a search has listed it
+    as a bug of its own, or if it has a cause and the other has none. Groups that merely share a symptom stay separate:
+    stale reads and lost writes both make log indexes go back.
     """
     by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
     for group in groups:
@@ -439,10 +451,10 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
 
 def brief_text(anomaly: StoredAnomaly) -> str:
     """Returns what broke, without the latest fault before a crash or the listing of a cycle's transactions."""
-    if how := anomaly.details.get("how"):
+    if how := anomaly.details.get("how"):  # how a server's process ended, such as "exited with code 1"
         ending = f"{anomaly.details.get('node')} {how} {anomaly.details.get('version_change', '')}".strip()
         return plain(": ".join(filter(None, (ending, crash_error(anomaly)))), 1200)
-    # Earlier releases stored no brief for a cycle.
+    # Earlier releases stored no brief for a cycle, so its text is cut where the listing begins.
     return plain(anomaly.details.get("brief") or anomaly.text.partition(". T1 (process ")[0], 1200)
 
 

@@ -6,6 +6,12 @@ may name any of them, as in "lost after a failover".
 
 The trigger of a bug is the set of faults that is enough to cause it. It belongs to one of the four `CLASSES`, by which
 a search tells apart bugs that have the same symptom.
+
+The terms are ordered in three ways, each for one purpose:
+
+    CLASSES          picks the class of a trigger, if several apply
+    _MOST_SPECIFIC   picks the one term that a suggested pattern names
+    RARITY           ranks bugs, because a bug that needs only a common fault is more severe
 """
 
 from __future__ import annotations
@@ -31,10 +37,11 @@ DISK_FAULT: Final = "disk fault"
 NETWORK_OR_PROCESS: Final = "network or process fault"
 UNKNOWN: Final = "unknown trigger"
 CLASSES: Final = (DISK_FAULT, POWER_FAILURE, NO_FAULT, NETWORK_OR_PROCESS)
-"""Where several of these apply, the first is the class."""
-_GENERAL: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
-"""Where several of these apply, the first says most."""
-_WITH_ARTICLE: Final = frozenset({*_GENERAL, NETWORK_OR_PROCESS, FAULT})
+"""In order of precedence. NETWORK_OR_PROCESS is the default."""
+_MOST_SPECIFIC: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
+"""The general terms that say more than a kind of fault does, in order of precedence."""
+_LEAST_SPECIFIC: Final = (NETWORK_OR_PROCESS, FAULT)
+_GENERAL_TERMS: Final = frozenset({*_MOST_SPECIFIC, *_LEAST_SPECIFIC})
 RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3}
 """Orders the classes from the most common in production to the rarest."""
 
@@ -45,26 +52,31 @@ def circumstances_of(anomaly: StoredAnomaly) -> tuple[str, ...]:
 
 
 def narrowest(circumstances: Collection[str]) -> str:
-    """Returns the circumstance that says most, or an empty string if there is none."""
-    order = (*_GENERAL, *_kinds(circumstances), NETWORK_OR_PROCESS, FAULT)
+    """Returns the most specific circumstance, or an empty string if there is none."""
+    order = (*_MOST_SPECIFIC, *_kinds(circumstances), *_LEAST_SPECIFIC)
     return next((each for each in order if each in circumstances), "")
 
 
 def _kinds(circumstances: Collection[str]) -> list[str]:
-    """Returns the terms that name a kind of fault."""
-    return sorted({*circumstances} - _WITH_ARTICLE)
+    """Returns the terms that are not general: kinds of fault, such as "kill", or NO_FAULT."""
+    return sorted({*circumstances} - _GENERAL_TERMS)
 
 
 def harshest_class(circumstances: Collection[str]) -> str:
+    """Returns the first of `CLASSES` that applies."""
     return next((each for each in CLASSES if each in circumstances), NETWORK_OR_PROCESS)
 
 
 def class_of(circumstances: Collection[str]) -> str:
-    """Returns the class of a trigger. It is unknown if a power or disk fault is only one of several kinds of fault."""
-    harshest = harshest_class(circumstances) if circumstances else ""
-    return UNKNOWN if harshest in (DISK_FAULT, POWER_FAILURE) and len(_kinds(circumstances)) > 1 else harshest
+    """Returns the class of a trigger, or UNKNOWN. It returns "" if no circumstances were recorded."""
+    if not circumstances:
+        return ""
+    harshest = harshest_class(circumstances)
+    if harshest in (DISK_FAULT, POWER_FAILURE) and len(_kinds(circumstances)) > 1:
+        return UNKNOWN  # one of the other kinds of fault may have been enough
+    return harshest
 
 
 def describe(circumstance: str) -> str:
     """Returns words such as "after a failover", which a pattern accepts too."""
-    return f"after a {circumstance}" if circumstance in _WITH_ARTICLE else f"after {circumstance}"
+    return f"after a {circumstance}" if circumstance in _GENERAL_TERMS else f"after {circumstance}"

@@ -25,28 +25,31 @@ BATCH: Final = 500
 """The number of runs per transaction. Readers can proceed between batches."""
 SETTLED_NS: Final = 2_000_000_000
 """Timestamps are coarse, so a directory younger than this may change again with the same timestamp."""
+_UNSETTLED: Final = 0
+"""Takes the place of a change time that cannot be trusted, so that the next update reads the run again."""
+
 Progress = Callable[[int, int], None]
 """A callback that receives the number of runs read and the total."""
 
 
 def update(connection: sqlite3.Connection, root: Path, progress: Progress, nightly: Path | None = None) -> None:
-    """Indexes the new and changed runs, and drops the removed ones. Only a nightly run has a "/" in its name."""
+    """Indexes the new and changed runs, and drops the removed ones."""
     indexed = dict(connection.execute("SELECT name, changed_ns FROM runs"))
     present = _folders(root) | (_nightly_folders(nightly) if nightly else {})
     stale = {
-        name: (nightly if nightly and "/" in name else root) / name
+        name: (nightly if nightly and "/" in name else root) / name  # only a nightly run has a "/" in its name
         for name, changed_ns in present.items()
-        if not changed_ns or indexed.get(name) != changed_ns
+        if changed_ns == _UNSETTLED or indexed.get(name) != changed_ns
     }
     changed = [name for name, path in stale.items() if is_run(path)]
     deleted = indexed.keys() - present
     no_longer_runs = (stale.keys() & indexed).difference(changed)
     if removed := deleted | no_longer_runs:
-        _save(connection, removed, ())
+        _save(connection, old=removed, new=())
     for start in range(0, len(changed), BATCH):
         progress(start, len(changed))
         batch = changed[start : start + BATCH]
-        _save(connection, batch, [(name, stale[name], present[name]) for name in batch])
+        _save(connection, old=batch, new=[(name, stale[name], present[name]) for name in batch])
     progress(len(changed), len(changed))
 
 
@@ -65,7 +68,7 @@ def _nightly_folders(root: Path) -> dict[str, int]:
 
 
 def _folders(root: Path) -> dict[str, int]:
-    """Maps each subdirectory to its change time, or to 0 if the change is too recent to trust."""
+    """Maps each subdirectory to its change time, or to _UNSETTLED if the change is too recent."""
     settled = time.time_ns() - SETTLED_NS
     found = {}
     with suppress(FileNotFoundError, NotADirectoryError), os.scandir(root) as entries:
@@ -73,7 +76,7 @@ def _folders(root: Path) -> dict[str, int]:
             with suppress(OSError):  # removed concurrently
                 if entry.name[0] != "." and entry.is_dir(follow_symlinks=False):
                     changed_ns = entry.stat(follow_symlinks=False).st_ctime_ns
-                    found[entry.name] = changed_ns if changed_ns < settled else 0
+                    found[entry.name] = changed_ns if changed_ns < settled else _UNSETTLED
     return found
 
 
@@ -108,7 +111,7 @@ def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Indexe
     )
     run_id = connection.execute(
         "INSERT INTO runs VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
-        (changed_ns if entry.is_readable else 0, to_json(entry).decode(), name, *filterable),
+        (changed_ns if entry.is_readable else _UNSETTLED, to_json(entry).decode(), name, *filterable),
     ).lastrowid
     connection.execute("INSERT INTO run_text (rowid, text) VALUES (?, ?)", (run_id, run.run_text.lower()))
     for observed in entry.failures:

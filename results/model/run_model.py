@@ -196,9 +196,11 @@ class RunModel:
     def about(self, operations: Iterable[Operation]) -> Self:
         """Returns the model of the one group that holds these operations, without the other groups' operations.
 
-        If there is no such group, it returns this model."""
-        names = set() if "" in self.groups else self.groups_of(operations)
-        if len(self.groups) == 1 and names - {*self.groups}:  # the only known group may hold none of the keys
+        If there is no such group, it returns this model. But if only one group is known and it may not hold their
+        keys, it returns a model of the empty group UNLOCATED, so that the known group's leaders are not blamed."""
+        is_sharded = "" not in self.groups
+        names = self.groups_of(operations) if is_sharded else set()
+        if len(self.groups) == 1 and names - {*self.groups}:
             return self._by_group.setdefault(UNLOCATED, replace(self, group_name=UNLOCATED))
         if len(self.groups) == 1 or len(names) != 1 or not names <= self.groups.keys():
             return self

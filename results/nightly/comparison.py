@@ -5,6 +5,9 @@ failure that did not recur becomes an `AbsentFailure`, and fix_detection.py deci
 
 On real nodes, a cell may be a search (`raftstorm explore`). A search tells its bugs apart, ranks and counts them
 itself, and what it has stored takes precedence over what its few kept runs would show.
+
+`earlier` always holds the earlier results, and `past` their distinct conclusive runs. A *short schedule* is the
+schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
 
 from __future__ import annotations
@@ -157,9 +160,11 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     groups = groups_in(now)
     expected_by_cells = [group for run in now for group in restore_groups(run.expected) + restore_groups(run.tolerated)]
     expected_now = expected_groups(groups, expected)
-    expected_names = {group.primary for group in expected_now}
+    expected_signatures = {group.primary for group in expected_now}
     merged = merge_by_first_bad_commit(groups, [*earlier, current], expected_now)
-    failures = [_current_failure(group, current, earlier, past, group.primary in expected_names) for group in merged]
+    failures = [
+        _current_failure(group, current, earlier, past, group.primary in expected_signatures) for group in merged
+    ]
     periods = absent_periods(current, earlier, expected)
     absent = [_absent_failure(period, expected) for period in periods if period.clean]
     return Comparison(
@@ -302,11 +307,14 @@ def _classify(
     nights: Sequence[Sequence[JournalEntry]],
     past: Sequence[JournalEntry],
 ) -> tuple[Status, JournalEntry]:
-    """Returns the status of a failure and the run in which it appeared."""
+    """Returns the status of a failure and the run in which it appeared.
+
+    `failing` has the current runs that show it, and `nights` the runs of each earlier result (`_comparable`)."""
     first = next((run for run in past if run.shows(group)), None)
-    earlier, now = _circumstances(group, past), _circumstances(group, failing)
+    past_circumstances = _circumstances(group, past)
+    always_needed_fault = past_circumstances and NO_FAULT not in past_circumstances
     # The same symptom without any fault is another bug.
-    is_new_without_fault = earlier and NO_FAULT not in earlier and NO_FAULT in now
+    is_new_without_fault = always_needed_fault and NO_FAULT in _circumstances(group, failing)
     if first is None or is_new_without_fault:
         return _classify_first_occurrence(failing, past)
     if (period := latest_period(group, nights)) is None:  # it occurred in cells that no longer run
@@ -380,8 +388,9 @@ def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> B
         for step in reversed(result.bisections):
             if _is_about(step, group):
                 period = latest_period(group, [each.conclusive for each in results])
-                failing = next((run for run in result.runs if run.shows(group)), None)
-                return step if period is not None and failing in period.affected else None
+                bisected_run = next((run for run in result.runs if run.shows(group)), None)
+                is_of_latest_period = period is not None and bisected_run in period.affected
+                return step if is_of_latest_period else None
     return None
 
 
@@ -393,8 +402,9 @@ def merge_by_first_bad_commit(
     by_commit: dict[Hashable, list[FailureGroup]] = {}
     for group in groups:
         step, primary = latest_bisection(group, results), group.primary
-        # A failure without a first bad commit is its own key, and so stays alone.
+        # A finished bisection has no candidates if the failure is older than its range.
         commit = step.bad if step is not None and step.is_finished and step.candidates else None
+        # A failure without a first bad commit is its own key, and so stays alone.
         key = group if commit is None else (commit, primary.system, primary.pattern, group in expected)
         by_commit.setdefault(key, []).append(group)
 

@@ -177,10 +177,12 @@ def title(failure: Failure, comparison: Comparison) -> str:
 
 
 def _pattern_qualifier(failure: Failure, name: str) -> str:
-    """Returns what the `expected` pattern that covered a failure says beyond the failure's name."""
-    pattern, text = split_pattern(failure.pattern)
-    if failure.pattern and not is_named(failure, pattern):
-        symptom, circumstance = split_name(pattern)
+    """Returns what the `expected` pattern that covered a failure says beyond its title `name`, or "".
+
+    That is the pattern's circumstance, the whole pattern if it names another failure, or its `containing` text."""
+    pattern_name, text = split_pattern(failure.pattern)
+    if failure.pattern and not is_named(failure, pattern_name):
+        symptom, circumstance = split_name(pattern_name)
         if circumstance is not None and is_named(failure, symptom):
             return plain(circumstance, 40)
         return f"after {plain(failure.pattern, 40)}"  # it is a consequence of the expected failure
@@ -195,7 +197,7 @@ def _signature_qualifier(failure: Failure, comparison: Comparison) -> str:
     words = []
     if systems - {failure.system}:
         words.append(comparison.system_names.get(failure.system, failure.system))
-    if failure.system in systems:
+    if failure.system in systems:  # the system does not set it apart from all of them
         words.append(failure.workload or failure.checker)
     return plain(" ".join(words), 40)
 
@@ -221,7 +223,7 @@ def replay_location(failure: CurrentFailure) -> str:
     if commit is None or not is_commit_id(commit) or not (names_files or failure.tested.build):
         return ""
     build = f" && {failure.tested.build}" if failure.tested.build not in (None, failure.command) else ""
-    changes = ", plus the uncommitted changes" if failure.tested.clean is False else ""
+    changes = ", plus the uncommitted changes" if failure.tested.clean is False else ""  # None means unknown
     return f" after `{checkout_command(commit)}{build}`{changes}"
 
 
@@ -246,21 +248,24 @@ def origin(failure: CurrentFailure) -> str:
 def describe_bisection(bisection: Bisection) -> str:
     good, bad = bisection.good[:SHORT], bisection.bad[:SHORT]
     is_build = bisection.failure.checker == BUILD
+    also_fails_at_good = bisection.candidates == 0
     if not bisection.confirmed and bisection.obstacle:
         return f"{good}..{bad} cannot be bisected: {plain(bisection.obstacle, 600)}"
-    if bisection.candidates == 0 and bisection.obstacle:
+    if also_fails_at_good and bisection.obstacle:
         return f"the failure now also occurs at {good}: {plain(bisection.obstacle, 400)}"
-    if bisection.candidates == 0 and is_build:
+    if also_fails_at_good and is_build:
         return f"{good} now fails in the same way, so the cause is not among the commits since then"
-    if bisection.candidates == 0:
+    if also_fails_at_good:
         return f"the failure also occurs at {good}, so it is older than this range"
     if not bisection.is_finished:
         remaining = f"{plural(bisection.candidates, 'candidate commit')} in {good}..{bad}"
         return f"bisection incomplete: {remaining}; {plain(bisection.obstacle, 400) or 'the next night continues'}"
-    effort = f" ({plural(bisection.seeds, 'seed')} per commit)"
-    if bisection.risk is not None:
-        effort = f" ({1 - RISK:.0%} confidence, {plural(bisection.seeds, 'run')} per good commit)"
-    return f'first bad commit: {bad} "{plain(bisection.subject, 100)}"{"" if is_build else effort}'
+    result = f'first bad commit: {bad} "{plain(bisection.subject, 100)}"'
+    if is_build:
+        return result
+    if bisection.risk is None:  # only a bisection on real nodes has one
+        return f"{result} ({plural(bisection.seeds, 'seed')} per commit)"
+    return f"{result} ({1 - RISK:.0%} confidence, {plural(bisection.seeds, 'run')} per good commit)"
 
 
 def changed_files(bisection: Bisection) -> str:

@@ -66,7 +66,9 @@ def headlines(checked: AnyVerdict) -> list[Headline]:
     """Returns one headline for each distinct failure of a run, however many checkers detected it."""
     verdict = decode_verdict(checked)
     texts = [plain(anomaly.text, 1200) for anomaly in verdict.anomalies]
-    return [headline(verdict, texts.index(group.text), verdict.causes) for group in failure_groups({}, verdict)]
+    groups = failure_groups(run={}, verdict=verdict)  # run.json would only supply the system's name
+    # A group has the text of its clearest anomaly, by which that anomaly's position is found.
+    return [headline(verdict, texts.index(group.text), verdict.causes) for group in groups]
 
 
 def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> Headline:
@@ -83,11 +85,11 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     bare = Headline(title + key + expected, text, amount=amount_of(anomaly, verdict, cause))
     if cause is None or cause.text == anomaly.text:
         return replace(bare, events=cause.events if cause else ())
-    # The events of an unknown cause concern only its clearest anomaly. The others get at most its first claim, if that
-    # holds for the whole run.
+    # An unknown cause describes only its clearest anomaly. Its other anomalies get just its first claim, and only if
+    # that claim is about no particular event, as in "not known" or "This run is reduced to".
     if not cause.is_known and position != cause.anomalies[0]:
-        is_shared = cause.is_missing or cause.claims[0].fact == REDUCED or not cause.account
-        return replace(bare, cause=cause.claims[:1] if is_shared and not is_declared_failure(anomaly) else ())
+        is_general = cause.is_missing or cause.claims[0].fact == REDUCED or not cause.account
+        return replace(bare, cause=cause.claims[:1] if is_general and not is_declared_failure(anomaly) else ())
     return replace(
         bare,
         cause=cause.brief,
@@ -105,7 +107,8 @@ def _notes(cause: Cause, fact: str) -> list[str]:
 
 def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, str] | None:
     """Returns a title such as "n1 cannot restart" and the error, if the anomaly has the details of a crash."""
-    error, how = crash_error(anomaly, short_error), plain(anomaly.details.get("how") or "", 400)
+    error = crash_error(anomaly, short_error)
+    how = plain(anomaly.details.get("how") or "", 400)  # such as "exited with code 1", or empty if it did not exit
     if "site" not in anomaly.details or not (error or how):
         return None
     if cause is not None and cause.circumstance == CANNOT_RESTART:
@@ -115,15 +118,15 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
     title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('version_change', '')}".strip()
     lines = [line for line in map(str, listing(anomaly.details.get("log"))) if line]
     # A code from 128 on means that a signal ended the process, which has nothing to do with its last log line.
-    gave_up = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128
-    ending = f'it {how} after logging "{log_message(lines[-1])}"' if lines and gave_up else f"it {how}"
+    exited_by_itself = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128
+    ending = f'it {how} after logging "{log_message(lines[-1])}"' if lines and exited_by_itself else f"it {how}"
     return plain(title, 600), error or ending
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:
     """Names a violated invariant as searches do, and as `--expected` takes it."""
     if anomaly.checker == SIMULATION and anomaly.details.get("rule"):
-        return failure_title(failure("", anomaly))
+        return failure_title(failure(system="", anomaly=anomaly))  # a title does not name the system
     return anomaly_title(anomaly)
 
 

@@ -90,12 +90,13 @@ class Convergence:
     def _is_time_up(self, began_ns: int, round_ns: int) -> bool:
         """Returns whether the round of reads that began at `round_ns` is the last.
 
-        It is if work had not advanced for the system's `convergence_timeout_s` by then. Work that keeps advancing
-        gets the recovery limit, counted from `began_ns`."""
+        Work is what the system has accepted, but reads do not show yet (progress_wait.py). The reads end if work has
+        stalled, if it is still advancing at the recovery limit, or if it had not advanced for the system's
+        `convergence_timeout_s` when the round began. Neither limit starts before the first round, at `began_ns`."""
         if self._progress.has_stalled:
             return True
         backlog = self._progress.backlog
-        pause = backlog.pause()
+        pause = backlog.pause()  # the period without an advance, or None if no advance is expected now
         recovery_deadline_ns = began_ns + self._progress.terms.limit_s * NS
         if pause is not None and pause.advanced.earliest > recovery_deadline_ns:
             return True

@@ -289,11 +289,11 @@ class Coordinator:
             else:
                 await self._wait_caught_up(CATCH_UP_S)
         await self._read_and_compare(FINAL_READS)
-        if was_stuck and not self._is_stuck():
+        if was_stuck and not self._is_stuck():  # the main phase was cut short for a node that did recover after all
             self.steps[MAIN_PHASE] = PlannedStep(MAIN_PHASE, skipped="a node recovered only after the recovery limit")
-        passed = before_restart is None or await before_restart()
+        checks_passed = before_restart is None or await before_restart()
         if final_restart.PHASE in self.steps:
-            if reason := self._reason_not_to_restart(passed):
+            if reason := self._reason_not_to_restart(checks_passed):
                 self._skip(reason, final_restart.PHASE, final_restart.READS_PHASE)
             else:
                 await self._verify_durability()
@@ -306,10 +306,10 @@ class Coordinator:
         if (error := self.interpreter.close_error) is not None:
             raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
 
-    def _reason_not_to_restart(self, passed: bool) -> str | None:
+    def _reason_not_to_restart(self, checks_passed: bool) -> str | None:
         if self.interrupted is not None:
             return "the run was interrupted"
-        if not passed or (self._plan.backend.simulated and not self.caught_up):
+        if not checks_passed or (self._plan.backend.simulated and not self.caught_up):
             return "an invariant was already violated"
         convergence = None if self._real is None else self._real.convergence
         if convergence is not None and (reason := convergence.reason_not_to_restart()):
@@ -356,7 +356,7 @@ class Coordinator:
             self.steps[COMPARISON].done = True
 
     async def _read_real_nodes(self, real: _RealSteps, seconds: float) -> None:
-        if self.recovery_terms.assisted:  # it need not recover before its hook or restart, so count from now
+        if self.recovery_terms.assisted:  # the system needed a hook or a restart to recover, so count from now
             real.recovery.silences.restart(self._world.now())
         await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
         await real.queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
@@ -391,7 +391,7 @@ class Coordinator:
             names = [node.name for node in self._nodes]
             power_loss = any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)
             if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
-                await self._capabilities.processes.restart(names)  # one may be waiting for the watchdog
+                await self._capabilities.processes.restart(names)  # a server may have exited by design
             script = self._plan.script or Script()
             any_byte = any(fault.any_byte for fault in script.faults)
             capabilities = self._capabilities.with_power_semantics(strict=script.has_strict_power, any_byte=any_byte)
@@ -443,7 +443,7 @@ class Coordinator:
         if self._plan.backend.simulated:  # a stored simulation must replay to the same end
             await player.play(self._schedule())
         else:
-            shortfall = self._workload_mix.shortfall()
+            shortfall = self._workload_mix.shortfall()  # the successful operations that a verdict still needs
             self._recorder.subscribe(shortfall.observe)
             await player.play(self._schedule(), shortfall.remains)
         if not self._experiment.steered:
@@ -456,7 +456,7 @@ class Coordinator:
 
     def _put_scheduled(self, command: Command) -> None:
         """Passes on a scheduled command, unless the user has switched the scheduled faults off."""
-        disabled = self.steering is not None and not self.steering.drawn
+        disabled = self.steering is not None and not self.steering.drawn  # the user has said `random-faults off`
         if isinstance(command, Load):
             if self._rate_overridden or not disabled:  # a rate that the schedule has changed must be restored
                 self._rate_overridden = command.per_second != self._experiment.rate

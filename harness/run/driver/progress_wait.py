@@ -5,6 +5,8 @@ Work is an element that a set has accepted, but that reads do not show yet. chec
 
 - The workload stops reading a key long before its work is done, so the keys with waiting work are read again.
 - A fault may have lost all earlier requests, so a *fresh* one is sent after it, to show whether work goes on.
+
+A *pause* is the period since waiting work, or a lagging replica, last advanced. One that exceeds its limit is a stall.
 """
 
 from __future__ import annotations
@@ -58,8 +60,8 @@ class ProgressWait:
         self.lag = ReplicaLag(terms.limit_s)
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
         """When to stop waiting for the first completed work. A system may show none before `before_final_reads`."""
-        self._caught_up_after_ns: int | None = None
-        """The end of the last fault after which `_catch_up` has waited."""
+        self._backlog_awaited_after_ns: int | None = None
+        """The end of the last fault after which `_wait_for_backlog` has waited."""
         self._probes = count()
         self._elements = count(FIRST_FRESH_ELEMENT)
         self._latest_key: Key = None
@@ -90,16 +92,16 @@ class ProgressWait:
         if self.lacks_fresh_request:
             await self.send_fresh_request()
         await self._wait_while(self._awaits_fresh_work, UNCONFIRMED_LIMITS * (self.terms.work_limit_s or 0))
-        await self._catch_up()
+        await self._wait_for_backlog()
         return not self.has_stalled and await self.for_replicas()
 
-    async def _catch_up(self) -> None:
+    async def _wait_for_backlog(self) -> None:
         """Lets the workers finish the backlog that a fault has left, so that the next episode does not add to it.
 
         It waits only once after each fault. Otherwise it would also wait for a burst that the schedule has begun."""
-        if self._caught_up_after_ns == self.backlog.quiet.since_ns:
+        if self._backlog_awaited_after_ns == self.backlog.quiet.since_ns:
             return
-        self._caught_up_after_ns = self.backlog.quiet.since_ns
+        self._backlog_awaited_after_ns = self.backlog.quiet.since_ns
         for _ in range(CATCH_UP_ROUNDS):
             before = self._count_waiting()
             await self._wait_while(self._is_behind, CATCH_UP_ROUND_S)
@@ -155,17 +157,18 @@ class ProgressWait:
             await self._world.sleep(POLL_INTERVAL_S)
 
     def _awaits_fresh_work(self) -> bool:
-        """Returns True until work has evidently gone on after the last fault.
+        """Returns True while it is still open whether work goes on after the last fault.
 
         Requests from before the fault are not awaited, because they may be redelivered much later."""
         backlog, pause = self.backlog, self.backlog.pause()
-        if backlog.advanced == NO_ADVANCE:  # the next fault would hit a worker that is still starting
+        if backlog.advanced == NO_ADVANCE:  # no work has completed yet, so a worker may still be starting
             return bool(backlog.waiting()) and self._world.now() < self._first_work_deadline_ns
         if pause is None or self.lacks_fresh_request or self.has_stalled:
             return False
-        has_completed_fresh_work = backlog.newest_complete_ns >= pause.quiet_ns
+        faults_ended_ns = pause.quiet_ns
+        has_completed_fresh_work = backlog.newest_complete_ns >= faults_ended_ns
         # An advance right after the fault may only be the end of a job that was already running.
-        has_advanced_later = backlog.advanced.earliest >= pause.quiet_ns + IN_PROGRESS_NS
+        has_advanced_later = backlog.advanced.earliest >= faults_ended_ns + IN_PROGRESS_NS
         return not (has_completed_fresh_work or has_advanced_later)
 
     async def _wait_while(self, is_waiting: Callable[[], bool], timeout_s: float) -> None:

@@ -31,7 +31,7 @@ BOOKMARK: Final = "~bookmark"
 where to stop, because no request returns the revision of a final delete. Events of this key are not reported."""
 
 WatchEvent = tuple[int, str | None, Any]
-"""The revision, key and value."""
+"""The revision, key and value. For a compaction, the key is None and the revision is the oldest that is left."""
 
 
 class WatchStream:
@@ -42,6 +42,7 @@ class WatchStream:
         self.compacted = False
         self._connection = connection
         self._rest = b""
+        """The incomplete last line of what has been received."""
         self._buffered: list[WatchEvent] = []
 
     @property
@@ -118,15 +119,16 @@ class Watches(SessionBase):
     async def _follow(self, prefix: str, after: int, newest: int, events: list[WatchEvent]) -> int:
         """Appends to `events` up to `newest` or a compaction, and returns the revision after which to continue.
 
-        The event of a compaction gets the state of the prefix at the oldest remaining revision as its value."""
+        If a compaction ends the stream, its event is the last. That event is given a value: all keys and values under
+        the prefix at the oldest revision that is left."""
         with closing(await self._open(prefix, after)) as stream:
             while stream.last < newest and not stream.compacted:
                 await stream.receive()
                 events += stream.take()
         if stream.compacted:
-            revision = stream.last + 1
-            events[-1] = revision, None, await self._state(prefix, revision)
-            if stream.last <= after:  # a new watch would be cancelled in the same way, so let the checker decide
+            oldest_left = stream.last + 1
+            events[-1] = oldest_left, None, await self._state(prefix, oldest_left)
+            if stream.last <= after:  # without progress, a new watch would be cancelled too, so give up
                 return newest
         return stream.last
 
@@ -162,7 +164,7 @@ class Watches(SessionBase):
     async def _open(self, prefix: str, after: int) -> WatchStream:
         connection = await dial(self._world, self._node.host, self._node.port, timeout_s=self._timeout_s)
         try:
-            # A revision of 0 would mean: from now on.
+            # The start revision is inclusive. It is never 0, which etcd would take to mean "from now on".
             create = {**wire.prefix(prefix), "start_revision": str(after + 1)}
             send_request(connection, WATCH, {"create_request": create})
             if await connection.receive_status() != OK:

@@ -3,11 +3,12 @@
 Each anomaly gets the first of these explanations that applies:
 
 1. A violated invariant: one that the simulator reported, that one of `RULES` infers, or that a node's checker found.
-2. A circumstance, such as a failover (circumstances.py), or a misreported write (hypotheses.py).
+2. A circumstance, such as a failover (circumstances.py), or the hypothesis of a misreported write (hypotheses.py).
 3. The events that are related to it (ties.py), or else the statement that its cause is not known.
 
 Outages and stalled work are explained separately. An anomaly is identified by its position in verdict.json, and a
-cause is worded for its clearest anomaly.
+cause is worded for its clearest anomaly. `evidence` covers the whole run, and `model` is that evidence narrowed to the
+replication group of one anomaly.
 """
 
 from __future__ import annotations
@@ -194,7 +195,7 @@ def _ranks(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, 
 
 
 def _violations(rule: str, explained: Causes, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
-    """Returns the cause for the anomalies of one invariant, or one for each distinct crash."""
+    """Returns the cause for the anomalies of one invariant, or one cause for each distinct crash."""
     sites = crash_sites(anomalies)
     by_site: dict[str, Causes] = {}
     for position, found in explained.items():
@@ -202,6 +203,7 @@ def _violations(rule: str, explained: Causes, anomalies: Sequence[StoredAnomaly]
     merged = [_merge(same_site, anomalies) for same_site in by_site.values()]
     if rule == CRASH:
         return [crash_cause(each, [anomalies[position] for position in each.anomalies], evidence) for each in merged]
+    # The events on the suspected nodes are added only if there are no traces, which show what the nodes did.
     return merged if evidence.traces else [_with_suspects(each, anomalies, evidence) for each in merged]
 
 
@@ -244,9 +246,10 @@ def _find_circumstances(
 
 
 def _is_informative(hypothesis: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
-    """Returns False if a hypothesis only restates a loss, or if a server had replaced its data before the write.
+    """Returns True if a hypothesis is worth stating. One about a refused write always is.
 
-    After such a replacement, a hypothesis may well fit by chance."""
+    Another one is not if it only restates a loss, or if a server had replaced its data before the write. After such a
+    replacement, a hypothesis may well fit by chance."""
     best = hypothesis.best
     if best.kind == REFUSED_BUT_APPLIED:
         return True
@@ -261,7 +264,8 @@ def _suspects_of(anomaly: StoredAnomaly, evidence: Evidence) -> tuple[Suspects, 
     if operations := evidence.operations_at(anomaly.operations):
         model = evidence.about(operations)
         return find_suspects(anomaly.kind, operations, model), model
-    named = anomaly.details.get("node") or _odd_member(mapping(anomaly.details.get("held")))
+    member_states = mapping(anomaly.details.get("held"))  # recorded if the members' final states differ
+    named = anomaly.details.get("node") or _odd_member(member_states)
     # A failed assertion has no time, so it is unknown which faults preceded it.
     if named not in evidence.nodes or anomaly.kind == "assertion-failed":
         return Suspects({}), evidence
@@ -288,9 +292,9 @@ def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause
     return with_account(replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
 
 
-def _odd_member(held: Mapping[str, object]) -> str | None:
+def _odd_member(states: Mapping[str, object]) -> str | None:
     """Returns the only member whose state no other member shares."""
-    odd = [node for node, state in held.items() if [*held.values()].count(state) == 1]
+    odd = [node for node, state in states.items() if [*states.values()].count(state) == 1]
     return odd[0] if len(odd) == 1 else None
 
 
@@ -305,7 +309,8 @@ class _ExampleRank(NamedTuple):
 
 
 def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRank:
-    main_claims = [claim for claim in claims if claim.fact not in ("returned", "missed")]  # see `disagreement`
+    # The claims that `disagreement` appends are about final reads, which an anomaly need not contain.
+    main_claims = [claim for claim in claims if claim.fact not in ("returned", "missed")]
     cited = {claim.operation for claim in main_claims if claim.operation is not None}
     return _ExampleRank(
         is_unexplained=any(claim.fact == NOT_KNOWN for claim in claims),
@@ -317,7 +322,8 @@ def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRa
 
 def _merge(found: Causes, anomalies: Sequence[StoredAnomaly]) -> Cause:
     """Merges the causes of several anomalies, keeping the text of the clearest."""
-    ordered = sorted(sorted(found), key=lambda position: _example_rank(found[position].claims, anomalies[position]))
+    positions = sorted(found)  # so that the earlier anomaly wins a tie
+    ordered = sorted(positions, key=lambda position: _example_rank(found[position].claims, anomalies[position]))
     return replace(found[ordered[0]], anomalies=tuple(ordered))
 
 
@@ -368,7 +374,8 @@ def _describe(
     operations = evidence.operations_at(anomaly.operations)
     model = evidence.about(operations)
     suspects = find_suspects(anomaly.kind, operations, model, write=None if example.f in OBSERVING else example)
-    if name not in (APPLIED_TWICE, NEVER_APPLIED) or example.outcome is EventType.INFO:
+    may_have_failed_later = name in (APPLIED_TWICE, NEVER_APPLIED) and example.outcome is not EventType.INFO
+    if not may_have_failed_later:
         # The operation went wrong while it was served, so the suspects' period is narrowed to it and the cited faults.
         # The period gets a margin, because a server notices a fault, or its end, a little later.
         faults = cited_faults(found.claims, model)

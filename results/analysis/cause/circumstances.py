@@ -2,7 +2,9 @@
 
 A circumstance is the situation in which an anomaly happened, such as a failover. Most anomalies contain a `Miss`: a
 read that did not see an earlier write. Each rule takes that miss, and returns a circumstance or None. The `_lost_*`
-rules look at the node that took the write, and the `_*_reader` rules at the node that served the read.
+rules look at the node that took the write, and the `_*_reader` rules at the node that served the read. A *sighting* is
+a read that did return the write (missed_writes.py). A rule builds its sentence from claims, for example: "n1
+acknowledged write 3 of r0 at 4.0 s", ", 60 ms before it was paused", ", and the write was gone".
 
 These sentences name no violated invariant, since nothing shows what the servers did internally. Each states facts about
 the nodes that served the anomaly's operations; a fault that hit other nodes at that time explains nothing. A client may
@@ -125,17 +127,20 @@ def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evid
 
 
 def _rules_for(miss: Miss) -> Sequence[Callable[[Miss, Evidence], Circumstance | None]]:
+    """Returns the rules that can explain a miss, in the order in which they are tried."""
     losses = (_lost_in_failover, _lost_while_isolated, _lost_in_crash)
     if miss.is_lost:
         return losses
-    if miss.by_index:
+    if miss.by_index:  # log indexes show only that the reader was behind
         return _isolated_reader, _paused_reader, _restarted_reader, _lagging_reader
-    # A cut-off or paused node misses writes whether or not they survive, so its read proves no loss.
+    # A cut-off or paused node misses writes whether or not they survive, so those two rules precede the losses.
     return _isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader
 
 
 def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance | None:
-    """Detects two leaders during the read, or during the write if there were still two when it was last seen."""
+    """Detects two leaders during the read.
+
+    Two leaders during the write count too, but only if there were still two when the write was last seen."""
     last_seen, _ = disappearance(miss, evidence)
     was_split = _during_two_leaders([last_seen], evidence)
     return _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
@@ -149,23 +154,26 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     if old is None:
         return None
     new = successor(old, sent, miss.reader.done_ns + POLL_NS, evidence)
-    if new is None or any(read.node != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
+    if new is None:
         return None
+    if any(read.node != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
+        return None  # the write survived the failover
     seen_by_new = any(read.node == new.node for read in miss.seen_after(new.begin))
-    if not miss.is_lost and (seen_by_new or miss.reader.node != new.node):
+    lacked_by_new = miss.reader.node == new.node and not seen_by_new
+    if not miss.is_lost and not lacked_by_new:
+        return None  # the reader may merely have lagged
+    deposition = _how_deposed(old, new, miss, evidence)
+    if deposition is None or _outlasted_outage(deposition, new, miss, evidence):
         return None
-    state = _state_of_leader(old, new, miss, evidence)
-    if state is None or _outlasted_outage(state, new, miss, evidence):
-        return None
-    claims = [*_written(write, old), *state]
+    claims = [*_written(write, old), *deposition]
     if new.begin > written:
         claims.append(_succeeded_by(new, evidence))
     return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
 
 
-def _outlasted_outage(state: Sequence[Claim], new: Leadership, miss: Miss, evidence: Evidence) -> bool:
-    """Returns True if the leader and its write both survived the fault in `state`, so a later fault is to blame."""
-    outages = cited_faults(state, evidence)
+def _outlasted_outage(deposition: Sequence[Claim], new: Leadership, miss: Miss, evidence: Evidence) -> bool:
+    """Returns True if the leader and its write survived the fault in `deposition`, so a later fault is to blame."""
+    outages = cited_faults(deposition, evidence)
     recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in outages), default=evidence.end_ns) + NEAR_NS
     return new.begin > recovered_ns and any(read.node != miss.write.node for read in miss.seen_after(recovered_ns))
 
@@ -195,24 +203,29 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
     return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
 
 
-def _state_of_leader(old: Leadership, new: Leadership, miss: Miss, evidence: Evidence) -> list[Claim] | None:
+def _how_deposed(old: Leadership, new: Leadership, miss: Miss, evidence: Evidence) -> list[Claim] | None:
     """Returns the claims that the old leader was cut off, paused or already replaced when it took a write.
 
-    The list is empty if it was replaced just afterwards. Returns None if it crashed, or went on leading."""
+    The list is empty if the leader was replaced just after the write, without either fault. None means that no
+    failover explains the miss, because the leader crashed or went on leading."""
     sent, written = miss.write.span_ns
     replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
     # A fault counts until the successor leads, but not long after the write, and not after the read.
-    soon = min(written + NEAR_NS, max(written, new.begin), miss.reader.done_ns)
-    if (cut := first_isolation(old.node, sent, soon, evidence)) is not None:
+    succeeded_ns = max(written, new.begin)
+    faults_until = min(succeeded_ns, written + NEAR_NS, miss.reader.done_ns)
+    if (cut := first_isolation(old.node, sent, faults_until, evidence)) is not None:
         return [isolation_claim(old.node, cut, written), *replaced]
-    if paused := evidence.during(sent, soon, pauses(old.node, evidence)):
+    if paused := evidence.during(sent, faults_until, pauses(old.node, evidence)):
         when = _before(paused[0].onset(old.node), written)
         return [fault_claim(f", {when} it was paused", paused[0], evidence, old.node), *replaced]
-    crashed = any(old.node in fault.names("targets") for fault in evidence.during(sent, soon, crashes(evidence)))
+    crashed = any(
+        old.node in fault.names("targets") for fault in evidence.during(sent, faults_until, crashes(evidence))
+    )
     return None if crashed or new.begin > written + NEAR_NS else replaced
 
 
 def _before(onset: Moment, time: int) -> str:
+    """Relates a time to a fault's onset, as "60 ms before" or "around the time"."""
     return f"{format_delay(onset, time)} before" if time < onset.earliest else "around the time"
 
 
@@ -233,7 +246,9 @@ def _gone(miss: Miss) -> Claim:
 
 
 def _holders(miss: Miss, writer: str | None, gone_ns: int, evidence: Evidence) -> set[str | None]:
-    """Returns the nodes whose crash would explain a miss. `writer` is the node that served the write."""
+    """Returns the nodes whose crash would explain a miss.
+
+    `writer` is the node that served the write, and `gone_ns` is when a read first missed it."""
     reader = miss.reader.node
     holders = {writer, *(read.node for read in miss.sightings if read.returned < miss.reader.invoked)}
     if miss.is_lost:
@@ -248,19 +263,19 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     write = miss.write
     sent, written = write.span_ns
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
-        return None
+        return None  # the write came back
     leader = serving_leader(write.node or "", sent, evidence)
     last_seen, first_missed = disappearance(miss, evidence)
-    begin, end = last_seen.invoke.time, first_missed.done_ns
-    holders = _holders(miss, write.node if leader is None else leader.node, end, evidence)
-    meanwhile = evidence.during(begin, end, crashes(evidence))
-    after_write = [fault for fault in meanwhile if fault.surely_ns(end)[0] >= sent]
+    seen_ns, gone_ns = last_seen.invoke.time, first_missed.done_ns  # the write vanished between these times
+    holders = _holders(miss, write.node if leader is None else leader.node, gone_ns, evidence)
+    meanwhile = evidence.during(seen_ns, gone_ns, crashes(evidence))
+    after_write = [fault for fault in meanwhile if fault.surely_ns(gone_ns)[0] >= sent]
     crash = next((fault for fault in after_write if holders.intersection(fault.names("targets"))), None)
     if crash is None:
         return None
     # Other faults count if they were active during the write, or while it vanished.
-    others = [fault for fault in evidence.during(sent, end) if fault is not crash]
-    others = [fault for fault in others if fault.to_ns(end) >= begin or fault.from_ns <= written]
+    others = [fault for fault in evidence.during(sent, gone_ns) if fault is not crash]
+    others = [fault for fault in others if fault.from_ns <= written or fault.to_ns(gone_ns) >= seen_ns]
     if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
         return None  # any of several kinds of fault may have lost it
     if _may_have_diverged(crash, miss, first_missed, evidence):
@@ -273,9 +288,10 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 
 def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evidence) -> bool:
-    """Returns True if the server of a read replaced its data apart from a crash, and never showed the write again.
+    """Returns True if something other than the crash may have removed the write from the server of `read`.
 
-    The crash may then be a coincidence, or only have made that server the leader."""
+    That is so if the server logged a rollback or the like before the crash or well after it, and never showed the
+    write again. The crash may then be a coincidence, or only have made that server the leader."""
     servers = servers_of(read, evidence)[-1:]  # only the leader, if the read may have been forwarded
     recovered_ns = crash.to_ns(evidence.end_ns) + NEAR_NS
     replaced = last_line(servers, REPLACED_DATA, recovered_ns, read.done_ns, evidence)
@@ -293,9 +309,11 @@ def _crash_claim(fault: Fault, time: int, evidence: Evidence) -> Claim:
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a node that has been cut off since the write that it missed, or was until just before."""
     node, end = miss.reader.node or "", miss.reader.done_ns
-    leaders = [each.node for each in last_leaders(miss.written, evidence)[-1:] if each.node != node]
-    if node == miss.write.node or any(are_connected(each, node, miss.written, evidence) for each in leaders):
-        return None
+    leaders = last_leaders(miss.written, evidence)
+    leader = leaders[-1].node if leaders else None
+    reached_leader = leader is not None and leader != node and are_connected(leader, node, miss.written, evidence)
+    if node == miss.write.node or reached_leader:
+        return None  # no partition kept the write from this node
     cut = evidence.isolation_at(node, end)
     if cut is not None and cut.since <= miss.written + REPLICATION_NS:
         return _stale_read(ISOLATED_NODE, isolation_claim(node, cut, end), miss)
@@ -314,7 +332,7 @@ def _paused_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a node that had just restarted.
 
-    That explains why it missed a much older write only if the node showed that write again afterwards."""
+    A crash long after the write counts only if the node showed the write again afterwards."""
     node = miss.reader.node
     recovered = any(read.node == node for read in miss.seen_after(miss.reader.invoke.time))
     faults = [fault for fault in crashes(evidence) if node in fault.names("targets")]
@@ -323,11 +341,15 @@ def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 
 def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evidence: Evidence) -> Circumstance | None:
-    """Detects a read just after one of the faults ended, which missed a write from before its end."""
+    """Detects a read just after one of the faults ended, which missed a write from before that end.
+
+    `name` is the id of the circumstance, and `verb` says what the node did when the fault ended."""
     begin, end = miss.reader.span_ns
     for fault in reversed(faults):
         release, healed = fault.release(evidence.end_ns, miss.reader.node or ""), fault.to_ns(evidence.end_ns)
-        if release.earliest <= end and begin <= healed + NEAR_NS and miss.write.invoke.time <= healed + REPLICATION_NS:
+        is_read_just_after = release.earliest <= end and begin <= healed + NEAR_NS
+        is_write_before = miss.write.invoke.time <= healed + REPLICATION_NS
+        if is_read_just_after and is_write_before:
             when = "around the time" if end < release.latest else f"{format_delay(release, end)} after"
             text = f", {when} it {verb}"
             return _stale_read(name, fault_claim(text, fault, evidence), miss)
@@ -351,7 +373,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     caught_up = [read for read in miss.seen_after(end) if read.node == node and read.invoke.time <= end + NEAR_NS]
     read_index, write_index = miss.reader.log_index, miss.write.log_index
     has_same_leader = leader is not None and leader.begin <= miss.write.invoke.time
-    if caught_up and (leader is not None or node != miss.write.node):
+    is_replica = leader is not None or node != miss.write.node  # another node led, or took the write
+    if caught_up and is_replica:
         lag = operation_claim(f". {node} showed it {format_duration(caught_up[0].done_ns - end)} later", caught_up[0])
     elif has_same_leader and read_index is not None and read_index < (write_index or 0):
         if begin > miss.written + NEAR_NS:
@@ -390,7 +413,7 @@ def _missed(miss: Miss) -> Claim:
 
 
 def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
-    """Detects an anomaly of any kind in which one node served while it was certainly cut off, and another did too."""
+    """Explains an anomaly without a miss: by a cut-off node if several nodes served it, or else by two leaders."""
     served = [op for op in operations if op.outcome is EventType.OK and op.node]
     if len({op.node for op in served}) > 1:
         last_ns = max(op.done_ns for op in served)
@@ -435,7 +458,9 @@ def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> 
 
 
 def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> list[Operation]:
-    """Returns the attempts to add the value that an anomaly's last operation saw more than once."""
+    """Returns the attempts to add the value that an anomaly's last operation saw most often, if more than once.
+
+    Without any, it returns the additions and transactions among the anomaly's other operations."""
     read = operations[-1]
     counts = Counter(map(canonical, read.value)) if isinstance(read.value, list) else Counter()
     repeated = {value for value, count in counts.most_common(1) if count > 1}
@@ -445,7 +470,9 @@ def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> li
 
 
 def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
-    """Detects a repeated effect of a request that got no definite response, or that closely preceded a crash."""
+    """Detects a repeated effect of a request that got no definite response, or that closely preceded a crash.
+
+    Failing both, it reports a request that was sent once and acknowledged, and yet was applied twice."""
     attempts, read = repeated_requests(operations, evidence), operations[-1]
     repeated = operation_claim(f", and had taken effect more than once by {format_time(read.done_ns)}", read)
     for attempt in attempts:

@@ -1,7 +1,8 @@
 """Adds two things to the anomalies of verdict.json, once their causes are known.
 
 `with_circumstances` records what each anomaly came after, such as a kill or a failover, and its likeliest fault.
-Patterns such as "lost after a failover" match these terms (results/analysis/triggers.py).
+Patterns such as "lost after a failover" match these terms (results/analysis/triggers.py). They are not the same as
+`Cause.circumstance`, which is the id of the one situation that explains a cause (circumstances.py).
 
 `with_expected` marks the anomalies that `--expected` covers, and their consequences. Each anomaly is matched on its
 own, so that a known crash does not cover a different one in the same run. The run stays invalid: searches and nightly
@@ -10,7 +11,7 @@ runs decide what a marked anomaly means for their result.
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence, Set
+from collections.abc import Iterator, Sequence, Set
 from typing import Any, Final
 
 import msgspec
@@ -73,32 +74,37 @@ def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str,
 
 
 def _circumstances(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> dict[str, Any]:
-    """Returns the details to add to an anomaly."""
+    """Returns the details to add to an anomaly: the terms for what it came after, and its likeliest fault."""
     end_ns = whole(anomaly.details.get("time")) or _time_ns(anomaly, evidence) or evidence.end_ns
     circumstance = cause.circumstance if cause else ""
     # The operations of a stall only show that work was waiting.
     operations = [] if anomaly.kind == STALLED else evidence.operations_at(anomaly.operations)
-    miss = find_miss(anomaly.kind, operations, evidence)
-    lost = miss.write if miss and (miss.is_lost or anomaly.kind in _LOSSES) else None
+    missed_write = find_miss(anomaly.kind, operations, evidence)
+    lost = missed_write.write if missed_write and (missed_write.is_lost or anomaly.kind in _LOSSES) else None
     possible = _possible_faults(anomaly, cause, lost, end_ns, evidence)
     if not possible:
         return {triggers.AFTER: [triggers.NO_FAULT]}
-    miss = _missed_delete(operations, evidence) or miss
+    miss = _missed_delete(operations, evidence) or missed_write
     if outage := _outage_before_failed_write(anomaly.kind, operations, possible, evidence):
         suspect, faults = outage.id, [outage]
     else:
         relevant = _without_background(possible)
         suspect = _suspect(relevant, cause, miss, evidence)
         faults = _since_last_correct(anomaly, circumstance, miss, relevant, evidence) or relevant
-    after = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
-    after |= {triggers.FAULT, triggers.harshest_class(after), *(fault.kind for fault in faults)}
+    after = _terms_of(faults)
     is_failover = circumstance in _FAILOVERS or _has_election(faults, lost, end_ns, evidence)
-    if is_failover and circumstance != LOST_IN_POWER_LOSS:
+    if is_failover and circumstance != LOST_IN_POWER_LOSS:  # there the power failure is to blame, not the election
         after.add(triggers.FAILOVER)
     details: dict[str, Any] = {triggers.AFTER: sorted(after), triggers.SUSPECT: suspect}
     if miss and is_delete(miss.write):
         details[triggers.MISSED_DELETE] = True
     return details
+
+
+def _terms_of(faults: Sequence[Fault]) -> set[str]:
+    """Returns the terms by which a pattern can name these faults: their kinds, their effects and their class."""
+    by_effect = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
+    return {triggers.FAULT, *(fault.kind for fault in faults), *by_effect, triggers.harshest_class(by_effect)}
 
 
 def _possible_faults(
@@ -120,7 +126,8 @@ def _without_background(faults: Sequence[Fault]) -> list[Fault]:
     """Leaves out a background fault and the triggers.
 
     The first fault is background if it is no outage, and most of the others began while it was active. A trigger (a
-    fault with `steps`) has no effect of its own: the faults that it injects are listed separately."""
+    fault with `steps`) has no effect of its own, and the faults that it injects are listed separately. Triggers stay
+    only if nothing else would."""
     first, *others = faults
     overlapped = [other for other in others if first.overlaps(other.from_ns, other.from_ns)]
     is_background = len(overlapped) > len(others) / 2 and not first.effects & OUTAGES
@@ -139,10 +146,11 @@ def _since_last_correct(
         faults = evidence.during(miss.write.invoke.time, first_missed.done_ns, faults)
         power = [fault for fault in faults if Effect.LOSES_UNSYNCED_DATA in fault.effects]
         return power if circumstance == LOST_IN_POWER_LOSS else faults
-    if circumstance == CANNOT_RESTART:  # the node did start after its previous stop
-        own = [fault for fault in faults if fault.effects & CRASHES and anomaly.details.get("node") in victims(fault)]
-        earlier_stops = [index for index, fault in enumerate(own[:-1]) if Effect.STOPS_PROCESS in fault.effects]
-        return own[earlier_stops[-1] + 1 :] if earlier_stops else own
+    if circumstance == CANNOT_RESTART:  # the node started after every stop but the last, which rules those out
+        node = anomaly.details.get("node")
+        on_node = [fault for fault in faults if fault.effects & CRASHES and node in victims(fault)]
+        earlier_stops = [index for index, fault in enumerate(on_node[:-1]) if Effect.STOPS_PROCESS in fault.effects]
+        return on_node[earlier_stops[-1] + 1 :] if earlier_stops else on_node
     crashed_ns = whole(anomaly.details.get("time"))
     if anomaly.kind == NODE_FAILED and crashed_ns:
         return evidence.during(crashed_ns - NEAR_NS, crashed_ns, faults)
@@ -151,7 +159,9 @@ def _since_last_correct(
 
 
 def _has_election(faults: Sequence[Fault], lost: Operation | None, end_ns: int, evidence: Evidence) -> bool:
-    """Returns True if a leader was elected since the first fault or, for a lost write, after a fault close to it."""
+    """Returns True if a leader was elected between the first fault and the anomaly.
+
+    For a `lost` write, the election must instead closely follow a fault that was active around the write."""
     elections_ns = [election.begin for group in evidence.groups.values() for election in group.elections]
     if lost is None:
         return any(faults[0].from_ns <= time <= end_ns + NEAR_NS for time in elections_ns)
@@ -197,18 +207,21 @@ def _outage_before_failed_write(
 
 
 def _suspect(faults: Sequence[Fault], cause: Cause | None, miss: Miss | None, evidence: Evidence) -> str:
-    """Returns the id of the likeliest fault: one that kept the reader away, one that the cause cites, or the last."""
+    """Returns the id of the likeliest fault, or "" if no fault has an id.
+
+    In order of preference, that is an outage of the reader during the missed write, a fault that the cause cites, or
+    the last fault."""
     with_effects = [fault for fault in faults if fault.effects] or faults
     ids = [fault.id for fault in with_effects if fault.id]
-    absences = [fault.id for fault in _absences(miss, evidence)] if miss else []
+    reader_outages = [fault.id for fault in _reader_outages(miss, evidence)] if miss else []
     cited = [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault] if cause else []
-    for fault_id in (*reversed(absences), *cited):
+    for fault_id in (*reversed(reader_outages), *cited):
         if fault_id in ids:
             return fault_id
     return ids[-1] if ids else ""
 
 
-def _absences(miss: Miss, evidence: Evidence) -> list[Fault]:
+def _reader_outages(miss: Miss, evidence: Evidence) -> list[Fault]:
     """Returns the outages of the reading node during which the other nodes took the write that it missed."""
     during = evidence.during(miss.write.invoke.time - RECONNECTION_NS, miss.written + REPLICATION_NS)
     outages = [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
@@ -230,7 +243,7 @@ def with_expected(verdict: dict[str, Any], patterns: Sequence[str], system: str,
     if not patterns or not verdict["anomalies"]:
         return verdict
     stored = decode_verdict(verdict)
-    covered = _covered(stored, patterns, {"options": {"system": system}}, evidence)
+    covered = _covered(stored, patterns, system, evidence)
     anomalies = [
         anomaly | {"expected": covered[position]} if position in covered else anomaly
         for position, anomaly in enumerate(verdict["anomalies"])
@@ -257,12 +270,11 @@ def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Ev
             yield msgspec.structs.replace(found, anomalies=tuple(part[position] for position in found.anomalies))
 
 
-def _covered(
-    verdict: StoredVerdict, patterns: Sequence[str], run: Mapping[str, Any], evidence: Evidence
-) -> dict[int, str]:
+def _covered(verdict: StoredVerdict, patterns: Sequence[str], system: str, evidence: Evidence) -> dict[int, str]:
     """Maps the position of each covered anomaly to its pattern.
 
     An anomaly is covered if a pattern matches it, or if it is another symptom or a consequence of one that matches."""
+    run = {"options": {"system": system}}  # all that a signature needs of run.json
     failures = signatures(run, verdict)
 
     def pattern_of(position: int) -> str:
@@ -275,7 +287,7 @@ def _covered(
         # Only the main symptom counts: expecting stale reads must not hide lost writes that also cause one.
         main = {position: pattern_of(position) for position, failure in failures.items() if failure == group.primary}
         matched |= {position: pattern for position, pattern in main.items() if pattern}
-        if all(main.values()):
+        if all(main.values()):  # every anomaly of the main symptom is expected, and so are the other symptoms
             pattern = next(iter(main.values()))
             implied |= {position: pattern for position, failure in failures.items() if failure in group.symptoms}
     times = {position: _time_ns(verdict.anomalies[position], evidence) for position in failures}
@@ -301,10 +313,10 @@ def _message(anomaly: StoredAnomaly) -> str:
 
 def _follows(known: Failure, known_ns: int | None, other: Failure, other_ns: int | None) -> bool:
     """Returns True if the other failure may be a consequence of the known one. A time of None is unknown."""
-    if other.has_name_of(known):  # the same pattern would match it too, unless `containing` excludes it on purpose
+    if other.has_name_of(known):  # then only the pattern decides, whose `containing` may exclude `other` on purpose
         return False
     if other_ns is None and (other.rule == CRASH or other.kind == NODE_FAILED):
-        return False
+        return False  # the crash may have come first
     is_later = other_ns is None or other_ns + ROUNDING_NS >= (known_ns or 0)
     return restates(known, other) or (is_later and may_cause(known, other))
 

@@ -44,7 +44,7 @@ VERBS: Final = {
     NEVER_APPLIED: "never applied",
 }
 _MAYBE_REPEATED: Final = "maybe-repeated"
-"""Assumes a further, indeterminate request for each time that a write is listed."""
+"""A weaker form of APPLIED_TWICE, used only while searching: each repetition of a write may or may not take effect."""
 MAX_RETRIES: Final = 4
 _NOT_SENT: Final = ("connect", "connection-refused", "no-hello")
 MAX_KEYS: Final = 6
@@ -108,13 +108,14 @@ class _KeySearch:
         self._client_faults = [fault for fault in evidence.faults if Effect.CUTS_CLIENTS in fault.effects]
         self._checkers: Sequence[Checker] = evidence.checkers.get(anomaly.checker.rpartition(": ")[0], ())
         self._mentioned = {*anomaly.operations, *map(int, listing(anomaly.details.get("also_told_of")))}
+        """The event indexes of the operations that the anomaly lists, or that its text refers to."""
         self._end = max(op.done_ns for op in evidence.operations_at(anomaly.operations))
         durations = [_duration(op) for op in self._operations if op.outcome is EventType.OK]
         self._slow_ns = SLOW_FACTOR * median(durations or [0])
 
     def fitting(self) -> list[Hypothesis]:
         """Returns the likeliest hypothesis of each kind that makes the key valid."""
-        recording = Recording(_history(self._operations, kind="", writes=()))  # without any hypothesis
+        recording = Recording(_history(self._operations, kind="", writes=()))  # the key's history as it was recorded
         verdicts = [(checker, _verdict(checker, recording, self._budget)) for checker in self._checkers]
         failing = [checker for checker, verdict in verdicts if verdict is Verdict.INVALID]
         if not failing:  # the anomaly needs other keys, or log indexes
@@ -159,34 +160,34 @@ class _KeySearch:
         needed = [*refused[:MAX_CANDIDATES]]
         if not any(op.invoked in self._mentioned for op in needed) or not self._is_valid(REFUSED_BUT_APPLIED, needed):
             return None
-        return self._minimal(REFUSED_BUT_APPLIED, REFUSED_BUT_APPLIED, needed)
+        return self._minimal(needed, tested_as=REFUSED_BUT_APPLIED, reported_as=REFUSED_BUT_APPLIED)
 
     def _several_repeated(self) -> Hypothesis | None:
         """Finds a minimal set of repeated writes. A driver may retry many, and repeatedly, during a client fault."""
         exposed = [op for op in self._operations if op.outcome is not EventType.FAIL and self._met_client_fault(op)]
-        for retries in range(1, MAX_RETRIES + 1):
+        for retries in range(1, MAX_RETRIES + 1):  # a write is repeated once for each time that it is listed
             if exposed and self._is_valid(_MAYBE_REPEATED, exposed * retries):
-                return self._minimal(APPLIED_TWICE, _MAYBE_REPEATED, exposed * retries)
+                return self._minimal(exposed * retries, tested_as=_MAYBE_REPEATED, reported_as=APPLIED_TWICE)
         return None
 
     def _met_client_fault(self, op: Operation) -> bool:
         is_write = not is_read_only(op.f, op.invoke.value, op.invoke.read)
         return is_write and any(fault.overlaps(op.invoke.time, op.done_ns) for fault in self._client_faults)
 
-    def _minimal(self, kind: str, assumption: str, needed: list[Operation]) -> Hypothesis | None:
-        """Returns a hypothesis of this `kind`, with only those writes for which the key needs the `assumption`."""
+    def _minimal(self, needed: list[Operation], *, tested_as: str, reported_as: str) -> Hypothesis | None:
+        """Drops each of the writes without which the key stays valid. Returns None if the time runs out."""
         began_s = time.process_time()
-        self._is_valid(assumption, needed)  # only to measure how long a valid history takes
+        self._is_valid(tested_as, needed)  # only to measure how long a valid history takes
         # An invalid history takes far longer, because the checker then looks for its smallest counterexample. So each
         # further check gets a time limit.
         limit_s = MIN_RECHECK_S + SLOW_FACTOR * (time.process_time() - began_s)
         for position in reversed(range(len(needed))):
             fewer = needed[:position] + needed[position + 1 :]
-            if self._is_valid(assumption, fewer, limit_s):
+            if self._is_valid(tested_as, fewer, limit_s):
                 needed = fewer
         if self._budget.seconds_left() <= 0:
             return None
-        return Hypothesis(kind, needed[0], _duration(needed[0]) > self._slow_ns, needed[1:])
+        return Hypothesis(reported_as, needed[0], _duration(needed[0]) > self._slow_ns, needed[1:])
 
     def _is_valid(self, kind: str, writes: Sequence[Operation], limit_s: float = TIME_LIMIT_S) -> bool:
         if self._budget.seconds_left() <= 0:
@@ -214,6 +215,7 @@ def _history(operations: Sequence[Operation], kind: str, writes: Sequence[Operat
             continue
         if kind in (APPLIED_TWICE, _MAYBE_REPEATED):
             events += recorded
+        # In the other kinds, the copy is indeterminate, which lets the checker apply it or not.
         outcome = {APPLIED_TWICE: op.outcome, NEVER_APPLIED: EventType.FAIL}.get(kind, EventType.INFO)
         for _ in range(changed[op.invoked]):
             spare_process += 1

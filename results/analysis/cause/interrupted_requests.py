@@ -43,10 +43,13 @@ MAX_FAULTS: Final = 2
 
 def is_application(evidence: Evidence) -> bool:
     """Returns True if clients connect to nodes without a leader, which leave the work to other roles."""
-    front = [node for node in mappings(evidence.run.get("topology")) if node.get("clients")]
-    has_workers = len(front) == 1 or evidence.options.get("read-mode") == "eventual"
-    delegates = all(node.get("stateless") or (has_workers and node.get("calls")) for node in front)
-    return len({*evidence.roles.values()}) > 1 and delegates and not evidence.leaderships
+    front_ends = [node for node in mappings(evidence.run.get("topology")) if node.get("clients")]
+    # A stateless front end always delegates. Another one does if it calls other roles, but only if it is the sole
+    # front end or reads are eventually consistent.
+    calls_delegate = len(front_ends) == 1 or evidence.options.get("read-mode") == "eventual"
+    all_delegate = all(node.get("stateless") or (calls_delegate and node.get("calls")) for node in front_ends)
+    has_several_roles = len({*evidence.roles.values()}) > 1
+    return has_several_roles and all_delegate and not evidence.leaderships
 
 
 def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -60,13 +63,14 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
     if miss is not None and miss.is_lost:
         found = _follow(_attempts(miss.write, evidence), ", but no read ever showed it", evidence)
         return None if found is None else found._replace(subject=miss.write, is_loss=True)
-    return _follow([op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)], "", evidence)
+    updates = [op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
+    return _follow(updates, outcome="", evidence=evidence)
 
 
 def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> Circumstance | None:
     """Returns the faults that interrupted these updates, or else that two of them were concurrent, if either is so.
 
-    `outcome` is a clause that says what became of them."""
+    `outcome` is a clause that says what became of them, or empty if that is not known."""
     if not updates:
         return None
     concurrent = next(([one, other] for one, other in pairwise(updates) if other.invoke.time < one.done_ns), [])
@@ -85,7 +89,7 @@ def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> C
         events = [fault_event(fault, main_victim(fault, servers), evidence) for fault in faults]
         nodes = [*dict.fromkeys([str(event.node) for event in events] + servers)]
         claims += _describe_faults(events)
-        explanations = len(faults) + 1 if concurrent else len(faults)
+        explanations = len(faults) + 1 if concurrent else len(faults)  # the race is one more possible explanation
         return Circumstance(INTERRUPTED_REQUEST, first, claims, nodes, explanations=explanations)
     if concurrent:
         return Circumstance(CONCURRENT_REQUESTS, first, [*claims, *no_fault(begin, end, evidence)], servers)
@@ -106,7 +110,8 @@ def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
 def _processed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
     """Returns the time by which these updates had been processed.
 
-    For additions, that is when a read showed the element twice, or showed an element that was sent later."""
+    For additions, that is when a read showed the element twice, or showed an element that was sent after their
+    responses, or else the end of the run. Other updates get a fixed time after their responses."""
     done_ns = max(op.done_ns for op in updates)
     if updates[0].f not in ADDITIONS:
         return done_ns + NEAR_NS

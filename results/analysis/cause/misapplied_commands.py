@@ -30,12 +30,16 @@ TIMES: Final = {2: "twice", 3: "three times"}
 
 
 def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Detects a read that shows the value of a retried request more than once."""
+    """Detects a read that shows the value of a retried request more than once.
+
+    The text is like "request 7 of set0 was sent twice and took effect twice, as entries 12 and 15"."""
     if operation.f != "read" or operation.outcome is not EventType.OK or not isinstance(operation.value, list):
         return None
     counts = Counter(canonical(value) for value in operation.value)
     value = next((each for each in operation.value if counts[canonical(each)] > 1), None)
-    sent = [
+    if value is None:
+        return None
+    attempts = [
         other
         for other in evidence.on_key(operation.key)
         if other.f in ADDITIONS
@@ -43,28 +47,29 @@ def executed_twice(operation: Operation, evidence: Evidence) -> Cause | None:
         and other.invoked < operation.returned
         and other.outcome is not EventType.FAIL
     ]
-    times = counts[canonical(value)]
-    if value is None or times > len(sent) or len(sent) < 2:
+    effects = counts[canonical(value)]
+    if effects > len(attempts):  # retries do not explain more effects than there were attempts
         return None
-    indexes = sorted({other.log_index for other in sent if other.log_index is not None})
-    where = f", as entries {join_and([f'{index:,}' for index in indexes])}" if len(indexes) == times else ""
+    indexes = sorted({other.log_index for other in attempts if other.log_index is not None})
+    where = f", as entries {join_and([f'{index:,}' for index in indexes])}" if len(indexes) == effects else ""
     key = "" if operation.key is None else f" of {plain(operation.key, 40)}"
-    request = operation_claim(f"request {plain(value, 40)}{key} was sent {_times(len(sent))}", sent[0])
-    return cause(ONCE, [request, operation_claim(f" and took effect {_times(times)}{where}", operation)])
+    request = operation_claim(f"request {plain(value, 40)}{key} was sent {_times(len(attempts))}", attempts[0])
+    return cause(ONCE, [request, operation_claim(f" and took effect {_times(effects)}{where}", operation)])
 
 
 def conflicting_retry_responses(operation: Operation, evidence: Evidence) -> Cause | None:
     """Detects two attempts of one request that were acknowledged with different log indexes."""
-    index, session = operation.log_index, _session(operation)
+    index, session, value = operation.log_index, _session(operation), operation.invoke.value
     if operation.f not in ADDITIONS or operation.outcome is not EventType.OK or index is None or session is None:
         return None
     for other in evidence.on_key(operation.key):
-        same = other.f == operation.f and _session(other) == session and other.invoke.value == operation.invoke.value
-        if same and other.outcome is EventType.OK and other.log_index not in (None, index):
-            first, second = sorted((operation, other), key=lambda sent: sent.log_index or 0)
-            if may_be_lost_unseen(first, second, evidence):
+        is_same_request = (other.f, other.invoke.value, _session(other)) == (operation.f, value, session)
+        has_other_index = other.outcome is EventType.OK and other.log_index not in (None, index)
+        if is_same_request and has_other_index:
+            first, second = sorted((operation, other), key=lambda attempt: attempt.log_index or 0)
+            if may_be_lost_unseen(first, second, evidence):  # if the first was lost, the retry rightly took effect
                 continue
-            name = f"request {plain(operation.invoke.value, 40)} of {plain(operation.key, 40)}"
+            name = f"request {plain(value, 40)} of {plain(operation.key, 40)}"
             once = operation_claim(f"{name} took effect as entry {first.log_index:,}", first)
             return cause(ONCE, [once, operation_claim(f" and, sent again, as entry {second.log_index:,}", second)])
     return None
@@ -79,19 +84,24 @@ def response_of_another_command(operation: Operation, evidence: Evidence) -> Cau
     if not others or not evidence.agreed_on(index):
         return None
     first, second = sorted((operation, others[0]), key=lambda command: command.returned)
-    refused = next((command for command in (first, second) if command.f == "cas" and not command.matched), None)
-    if refused is not None:
-        entry = second if refused is first else first
-        answered = f"{describe_operation(refused)} was answered without an entry of its own"
-        named = operation_claim(f"{answered}: entry {index:,}, which it named, is", refused)
-        return cause(IN_ORDER, [named, operation_claim(f" {describe_operation(entry)}", entry)])
+    for command, other in ((first, second), (second, first)):
+        if command.f == "cas" and not command.matched:
+            return _refused_outside_log(command, other, index)
     text = f"{describe_operation(first)} and {describe_operation(second)} were both acknowledged as entry {index:,}"
     return cause(OWN_ENTRY, [operation_claim(text, second), operation_claim(", which can only be one of them", first)])
 
 
+def _refused_outside_log(cas: Operation, owner: Operation, index: int) -> Cause:
+    """Explains a compare-and-set that did not match, and that reported the log index of the command `owner`.
+
+    The leader evidently compared the value without appending an entry, and so not in log order."""
+    text = f"{describe_operation(cas)} was answered without an entry of its own: entry {index:,}, which it named, is"
+    return cause(IN_ORDER, [operation_claim(text, cas), operation_claim(f" {describe_operation(owner)}", owner)])
+
+
 def aborted_but_applied(kind: str, operations: Sequence[Operation]) -> Cause | None:
     """Detects a transaction whose writes were seen although the state machine had rejected one of its steps."""
-    if kind in ("G1a", "dirty-update"):
+    if kind in ("G1a", "dirty-update"):  # the anomalies in which an aborted transaction's write is read or built on
         for operation in operations:
             error = "" if operation.completion is None else operation.completion.error or ""
             if operation.outcome is EventType.FAIL and error.startswith("condition-failed"):
@@ -102,8 +112,12 @@ def aborted_but_applied(kind: str, operations: Sequence[Operation]) -> Cause | N
 
 def _is_same(one: Operation, other: Operation) -> bool:
     """Returns True if the operations are attempts of the same request."""
-    same = (one.f, one.key, one.invoke.value) == (other.f, other.key, other.invoke.value)
-    return one.invoked == other.invoked or (same and (one.f in ADDITIONS or _session(one) == _session(other)))
+    if one.invoked == other.invoked:
+        return True
+    if (one.f, one.key, one.invoke.value) != (other.f, other.key, other.invoke.value):
+        return False
+    # An added value identifies its request. Other commands can be equal by chance, unless they share a session.
+    return one.f in ADDITIONS or _session(one) == _session(other)
 
 
 def _session(operation: Operation) -> str | None:
@@ -121,14 +135,14 @@ def compared_too_early(operation: Operation, evidence: Evidence) -> Cause | None
         return None
     on_key = evidence.on_key(operation.key)
     expected = operation.value[0]
-    before = last_write(on_key, index - 1)
-    if before is None or writes(before, expected):
+    overwrite = last_write(on_key, index - 1)
+    if overwrite is None or writes(overwrite, expected):
         return None
     if any(other.outcome is EventType.INFO and writes(other, expected) for other in on_key):
-        return None
-    earlier, leader = evidence.serving_leadership(before), evidence.serving_leadership(operation)
-    if earlier is None or leader is None or (earlier.node, earlier.term) != (leader.node, leader.term):
+        return None  # an indeterminate write may have restored the expected value
+    writer, leader = evidence.serving_leadership(overwrite), evidence.serving_leadership(operation)
+    if writer is None or leader is None or (writer.node, writer.term) != (leader.node, leader.term):
         return None
     matched = f"{leader.node} let {describe_operation(operation)} match at entry {index:,}"
-    replaced = f", though {describe_operation(before)} had replaced that at entry {before.log_index:,}"
-    return cause(IN_ORDER, [operation_claim(matched, operation), operation_claim(replaced, before)])
+    replaced = f", though {describe_operation(overwrite)} had replaced that at entry {overwrite.log_index:,}"
+    return cause(IN_ORDER, [operation_claim(matched, operation), operation_claim(replaced, overwrite)])

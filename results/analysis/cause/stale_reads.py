@@ -38,7 +38,9 @@ class StaleRead(NamedTuple):
 
 
 def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Detects a read that an old leader served while another node was already leader in a later term."""
+    """Detects a read that an old leader served while another node was already leader in a later term.
+
+    The text is like "n1 still answered by its lease as the leader of term 2 while n3 led term 3"."""
     stale = _stale_read(operation, evidence)
     if stale is None:
         return None
@@ -66,22 +68,25 @@ def deposed_leader(operation: Operation, evidence: Evidence) -> Cause | None:
 def _may_be_unconfirmed(leadership: Leadership, time: int, evidence: Evidence) -> bool:
     """Returns False if the leader's trace shows that a quorum confirmed every read."""
     later = evidence.timelines[leadership.node].after(time)
-    return later is None or later.unconfirmed != 0
+    return later is None or later.unconfirmed != 0  # a count of unconfirmed reads, or None if it is not recorded
 
 
 def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
-    """Detects a read at a new leader that lacked committed entries or did not know that they were committed."""
+    """Detects a read at a new leader that lacked committed entries or did not know that they were committed.
+
+    The text is like "n2 answered a read 5 ms after it was elected, before it knew 3 entries that had been committed".
+    """
     stale = _stale_read(operation, evidence)
-    known = evidence.committed_by(operation.invoke.time)  # the state of the node with the highest commit index
-    if stale is None or known is None or known.commit < stale.missed:
+    most_committed = evidence.committed_by(operation.invoke.time)  # the state of the node with the highest commit index
+    if stale is None or most_committed is None or most_committed.commit < stale.missed:
         return None
     elected = stale.leadership.elected
     begin, end = operation.span_ns
     timeline = evidence.timelines[stale.leadership.node]
     if not timeline.is_traced or any(state.commit >= stale.missed for state in timeline.within(elected.time, begin)):
-        return None
+        return None  # the leader knew, or may have known, that the missed entry was committed
     if any(leadership.term > stale.leadership.term and leadership.begin <= end for leadership in evidence.leaderships):
-        return None
+        return None  # the leader had already been deposed
     answered = "answered a read" if stale.node == elected.node else f"let {stale.node} answer a read"
     claims = [
         operation_claim(f"{elected.node} {answered}", operation),
@@ -90,10 +95,10 @@ def new_leader(operation: Operation, evidence: Evidence) -> Cause | None:
     if unconfirmed := _unconfirmed_read(stale.leadership, begin, end, evidence):
         claims.append(trace_claim(", without asking anybody", unconfirmed))
     joiner = " and" if unconfirmed else ","
-    entries = f"{plural(known.commit - stale.saw, 'entry')} that had been committed"
-    if elected.last_index < known.commit:
-        return cause(HOLDS_ALL, [*claims, trace_claim(f"{joiner} without {entries}", known)])
-    claims.append(trace_claim(f"{joiner} before it knew {entries}", known))
+    entries = f"{plural(most_committed.commit - stale.saw, 'entry')} that had been committed"
+    if elected.last_index < most_committed.commit:
+        return cause(HOLDS_ALL, [*claims, trace_claim(f"{joiner} without {entries}", most_committed)])
+    claims.append(trace_claim(f"{joiner} before it knew {entries}", most_committed))
     return cause(CONFIRMED if unconfirmed else OWN_COMMIT, claims)
 
 

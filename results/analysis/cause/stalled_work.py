@@ -2,6 +2,9 @@
 
 The `describe_` functions word the anomalies and warnings of the progress check (harness/run/checking/progress.py).
 `stall_cause` explains such an anomaly.
+
+A `Pause` is the period in which work, or the replica `node`, did not advance. `advanced` bounds the time of the last
+advance, `quiet_ns` is when the last fault ended, and `until_ns` is when the pause was last observed.
 """
 
 from __future__ import annotations
@@ -49,7 +52,7 @@ def describe_pause(pause: Pause, evidence: Evidence) -> str:
 
 def _when_stopped(pause: Pause, evidence: Evidence) -> str:
     """Names the fault at which work stopped, or only the time if work went on after the fault had begun."""
-    if fault := _stopping_fault(pause.advanced.earliest, pause.operations, None, evidence):
+    if fault := _stopping_fault(pause.advanced.earliest, pause.operations, replica=None, evidence=evidence):
         event = fault_event(fault, main_victim(fault), evidence)
         if pause.advanced.earliest < event.moment_ns + IN_PROGRESS_NS:
             return f"{event.moment}, when {event.node} {event.text}"
@@ -85,13 +88,14 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
             claims.append(replace(event, text=f", and {event.node} {event.text} {event.moment}"))
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
     # A worker may finish one more job after the error that stops it, so that error may precede the stall.
-    since_ns = fault.from_ns if stopped_ns < fault.until_ns + IN_PROGRESS_NS else stopped_ns - IN_PROGRESS_NS
+    stopped_with_fault = stopped_ns < fault.until_ns + IN_PROGRESS_NS
+    since_ns = fault.from_ns if stopped_with_fault else stopped_ns - IN_PROGRESS_NS
     claims += logged_reason(since_ns, until_ns, replica, evidence)
     return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
 
 
 def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
-    """Quotes the first error that the replica or a worker logged in a period, or else a worker's last line.
+    """Quotes the first error that the replica or a worker logged in a period, or else a sole worker's last line.
 
     A worker is a service that calls others, and that clients do not connect to."""
     nodes = mappings(evidence.run.get("topology"))
@@ -101,7 +105,7 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
         lines = [line for line in evidence.log_lines(node) if line.text.strip()]
         lines = [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
         for position, line in enumerate(lines):
-            severity = WARNING.search(line.text)  # the first, since a warning may quote another server's error
+            severity = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
             if severity and _ERROR.search(severity[0]) and not NETWORK_ERROR.search(line.text):
                 return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
         if timed := [line for line in lines if line.timestamp]:
@@ -126,7 +130,8 @@ def _stopping_fault(
 ) -> Fault | None:
     """Returns the first fault between the last advance and the oldest waiting request, or else the last earlier one.
 
-    `operations` are those of the pause, beginning with that request. A fault that interrupts work is preferred."""
+    The last advance was at `stopped_ns`. `operations` are event indexes, beginning with that of the oldest waiting
+    request. With a `replica`, only faults on it count. A fault that interrupts work is preferred."""
     faults = [fault for fault in evidence.disruptions if fault.effective and victims(fault)]
     faults = [fault for fault in faults if replica is None or replica in victims(fault)]
     requests = evidence.operations_at(operations)

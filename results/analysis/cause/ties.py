@@ -4,6 +4,9 @@ A tie is one way in which an event can be related to an anomaly, such as a fault
 `TIES` lists them from the strongest to the weakest, and each has a method of `_Finder` that finds its events. An event
 is mentioned only if it precedes the anomaly and has a tie, however suspicious it looks.
 
+The *suspects* are the nodes that may have misbehaved (suspects.py). Their `last_correct_ns` is when the missed or
+mishandled write was sent or last seen, or 0 if the anomaly has no such write.
+
 The chosen events form the account of a cause. It states what happened, and never that this was the reason.
 """
 
@@ -133,12 +136,15 @@ class _Finder:
                 yield self.event(fault)
 
     def only_outage(self) -> Iterator[Claim]:
-        """There was one outage since a missed write, or else since a suspect was correct, and it hit a suspect."""
+        """There was only one outage since a missed write, and it hit a suspect.
+
+        Without a missed write, outages count from when a suspect was last correct, and that one must be a crash."""
         begins = [begin + NEAR_NS for begin, _ in self._suspects.periods.values()]  # without the periods' margin
         since = self._suspects.last_correct_ns or min(begins, default=0)
         outages = [each for each in self._evidence.during(since, self._suspects.end_ns) if each.effects & OUTAGES]
         is_only = len(outages) == 1 and outages[0].effective and self._suspects.hit_by(outages[0])
-        if is_only and (self._suspects.last_correct_ns or crash_effect(outages[0])):
+        has_missed_write = bool(self._suspects.last_correct_ns)
+        if is_only and (has_missed_write or crash_effect(outages[0])):
             yield self.event(outages[0])
 
     def new_leader(self) -> Iterator[Claim]:
@@ -244,7 +250,7 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
     """Gives a cause its account: the anomaly's own events, the faults that it cites, and the best of the others."""
     finder = _Finder(suspects, evidence)
     tied = _tied_events(TIES, finder, suspects)
-    # These are by the fault's id, which is empty for the final restart.
+    # A cited fault keeps the wording of its tie, if it has one. The id of the final restart is empty.
     tied_faults = {event.fault or "": event for _, event in tied if event.fact == "fault"}
     cited = [fault for fault in cited_faults(cause.claims, evidence) if victims(fault)]
     account = [*reversed(suspects.events)]
@@ -261,8 +267,10 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
 def _with_second_sentence(cause: Cause, tied: Sequence[_TiedEvent], *, says_little: bool) -> Cause:
     """Inserts into a cause's text an event that is always stated or, if the cause says little, the best event."""
     for tie, event in tied:
+        # Any claim about a leader makes a further one redundant.
         is_stated = any(claim.time == event.time or claim.fact == event.fact == "leader" for claim in cause.claims)
-        if not is_stated and (tie.is_always_stated or (says_little and not tie.is_weak)):
+        is_wanted = tie.is_always_stated or (says_little and not tie.is_weak)
+        if is_wanted and not is_stated:
             first_sentence = cause.sentences[0]
             rest = cause.claims[len(first_sentence) :]
             claims = (*first_sentence, replace(event, text=f". {event.as_sentence()}"), *rest)

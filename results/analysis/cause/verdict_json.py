@@ -1,4 +1,7 @@
-"""Causes in verdict.json (docs/reference/causes.md): `cause`, and `other_causes` where there are several."""
+"""Adds the results of the analysis to the content of verdict.json (docs/reference/causes.md).
+
+`cause` is the most important cause, `other_causes` has the rest, and `failures` groups the anomalies by bug.
+"""
 
 from __future__ import annotations
 
@@ -21,12 +24,15 @@ from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
+_HYPOTHESIS_KINDS: Final = frozenset(VERBS)
 AROUND_NS: Final = 50_000_000
-"""The margin shown before and after the claim."""
+"""The margin that a link into the report shows before and after a claim's period."""
 
 
 def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any]:
-    """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`."""
+    """Returns the verdict object with `cause` and `other_causes` inserted after `verdict`, and with `failures`.
+
+    The anomalies of an invalid verdict, or the checkers' reasons for an unknown one, get further details."""
     found = find_causes(verdict, evidence)
     serialized = [msgspec.to_builtins(each) for each in found]
     head = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
@@ -44,46 +50,53 @@ def _with_logged_error(result: dict[str, Any], evidence: Evidence) -> dict[str, 
     key = mapping(result.get("details")).get("undecided_key")
     if key is None or not evidence.on_key(key):
         return result
-    last = evidence.on_key(key)[-1]
-    error = warning_about(operation_claim("", last), evidence.about([last]))
+    last_operation = evidence.on_key(key)[-1]
+    event = operation_claim(text="", operation=last_operation)  # only its key, node and times are used
+    error = warning_about(event, evidence.about([last_operation]))
     if error is None:
         return result
     return result | {"reason": f"{result['reason']}. This concerns {plain(key, 200)}. {error.as_sentence()}"}
 
 
 def _with_time_of_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
-    """Notes when a "lost" value was read again. A checker names the kind from its counterexample alone."""
+    """Adds `returned_ns` to an anomaly about a lost value, if a later read returned that value after all.
+
+    The checker calls the value lost because it considers only its counterexample, which lacks the later reads."""
     if anomaly.get("kind") not in ("lost-write", "lost-element"):
         return anomaly
     miss = find_miss(anomaly["kind"], evidence.operations_at(anomaly.get("operations") or ()), evidence)
-    later = miss.seen_after(miss.reader.done_ns) if miss else []
-    if not later:
+    sightings = miss.seen_after(miss.reader.done_ns) if miss else []
+    if not sightings:
         return anomaly
-    return anomaly | {"details": {**anomaly.get("details", {}), "returned_ns": later[0].done_ns}}
+    return anomaly | {"details": {**anomaly.get("details", {}), "returned_ns": sightings[0].done_ns}}
 
 
 def _with_suspected_writes(anomalies: Sequence[Any], found: Sequence[Cause], evidence: Evidence) -> list[Any]:
-    """Adds the write of each hypothesis to the counterexamples on its key, which may lack it."""
+    """Adds the write that a cause suspects to the operations of those of its anomalies that are on the same key.
+
+    A cause may state the hypothesis that one write was misreported, for example that it was applied twice
+    (hypotheses.py). The checker's counterexample need not contain that write."""
     extended = [*anomalies]
-    for each in found:
-        write = next((claim for claim in each.claims if claim.fact in VERBS), None)  # VERBS has each kind of hypothesis
-        if write is None:
+    for found_cause in found:
+        hypothesis = next((claim for claim in found_cause.claims if claim.fact in _HYPOTHESIS_KINDS), None)
+        if hypothesis is None:
             continue
-        for position in each.anomalies:
-            operations = extended[position].get("operations") or []
-            if any(op.key == write.key for op in evidence.operations_at(operations)):
-                extended[position] = extended[position] | {"operations": sorted({*operations, write.operation})}
+        for position in found_cause.anomalies:
+            indexes = extended[position].get("operations") or []
+            if any(op.key == hypothesis.key for op in evidence.operations_at(indexes)):
+                extended[position] = extended[position] | {"operations": sorted({*indexes, hypothesis.operation})}
     return extended
 
 
 def with_failures(verdict: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the verdict object with `failures`: the stable id, the title and the anomalies of each."""
+    """Returns the verdict object with `failures`, which lists each bug's stable id, title and anomalies."""
     stored = decode_verdict(verdict)
-    symptoms = sorted(signatures({}, stored).items())
+    run: dict[str, Any] = {}  # run.json would only supply the system's name, which `failures` does not include
+    signature_at = signatures(run, stored)
     failures = []
-    for group in failure_groups({}, stored):
+    for group in failure_groups(run, stored):
         site = {"site": group.primary.site} if group.primary.site else {}
-        positions = [position for position, symptom in symptoms if symptom in group.symptoms]
+        positions = sorted(position for position, signature in signature_at.items() if signature in group.symptoms)
         failures.append({"id": group.primary.id, "title": group.title, **site, "anomalies": positions})
     return {**verdict, "failures": failures}
 

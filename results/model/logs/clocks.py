@@ -123,8 +123,9 @@ def node_clock(
         ends = [whole(phase.get("end")) or 0 for phase in mappings(run.get("phases"))]
         whole_run = whole_run._replace(end=max([end_ns, *ends]) + COLLECTION_NS)
     drifts = node in mapping(run.get("clock_rates"))
-    differs = drifts or not backend.shares_clock
+    differs = drifts or not backend.shares_clock  # from the harness's clock, even without a fault
     polls = _polled_offsets(node, statuses, skews, end_ns) if differs else []
+    # Each source is one reason for an offset: none, a clock fault, or the difference that the polls measured.
     sources = [[whole_run]] + [list(_injected(fault, whole_run.end)) for fault in skews]
     if polls:
         constant = median_low(offset for _, offset in polls)
@@ -140,18 +141,21 @@ def _injected(fault: Fault, end_ns: int) -> Iterator[Piece]:
     value, begin, end = fault.details, fault.from_ns, fault.to_ns(end_ns)
     offset, step, period = (_nanoseconds(value.get(name)) for name in ("offset_s", "step_s", "period_s"))
     sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)
-    length = max(NS, (end - begin) // MAX_DRIFT_PIECES) if step else UNBOUNDED_NS
-    for since, until in pairwise(sorted({sure_begin, sure_end, end, *range(begin, end, length)})):
-        certain = sure_begin <= since and until <= sure_end
+    # A drift is divided into pieces, because its possible offset grows over time.
+    piece_ns = max(NS, (end - begin) // MAX_DRIFT_PIECES) if step else UNBOUNDED_NS
+    edges = sorted({sure_begin, sure_end, end, *range(begin, end, piece_ns)})
+    for since, until in pairwise(edges):
+        may_be_correct = since < sure_begin or until > sure_end
         if step and period and period > 0:
-            # Steps are at least one period apart, and further on a busy machine.
+            # Steps are at least one period apart, and further on a busy machine. So only the first is certain.
             most = step * (1 + (until - begin) // period)
             offsets = (min(step, most), max(step, most))
         elif offset is not None:
-            offsets, certain = (offset, offset), certain and period is None
+            offsets = (offset, offset)
+            may_be_correct = may_be_correct or period is not None  # a strobe
         else:
             offsets = _UNKNOWN
-        yield Piece(since, until, [offsets] if certain else [_CORRECT, offsets])
+        yield Piece(since, until, [_CORRECT, offsets] if may_be_correct else [offsets])
 
 
 def _nanoseconds(seconds: Any) -> int | None:

@@ -2,6 +2,8 @@
 
 Lines are written in order. That settles most of the timestamps that a skewed clock has made ambiguous, and bounds the
 lines that have none, unless the backend recorded when they were written.
+
+A line's *candidates* are the periods in which it may have been written. A skewed clock can give it several.
 """
 
 from __future__ import annotations
@@ -109,22 +111,21 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     lines = [*numbered]
     stamps = [_timestamp(text, clock) for _, text in lines]
     zone_ns = _zone(next(filter(None, stamps), None), clock)
-    # For each line, the periods in which it may have been written.
-    options = [[] if stamp is None else _true_times(stamp, zone_ns, clock) for stamp in stamps]
+    candidates = [[] if stamp is None else _true_times(stamp, zone_ns, clock) for stamp in stamps]
     for position, (number, _) in enumerate(lines):  # a line without a timestamp may have a recorded time
         time_ns = _recorded_time(number, clock) if stamps[position] is None else None
         if time_ns is not None:
             stamps[position] = Timestamp(time_ns, DISORDER_NS, 0)
-            options[position] = [(time_ns, time_ns + DISORDER_NS)]
+            candidates[position] = [(time_ns, time_ns + DISORDER_NS)]
     if len(clock.pieces) > 1:  # the clock was skewed, so a timestamp may be ambiguous
-        options = _drop_early(options)
-        options = _mirror(_drop_early(_mirror(options)))  # drops the times that lie after a later line
-    upper_bounds = _upper_bounds(options)
-    first_periods = next(filter(None, options), None)
+        candidates = _drop_early(candidates)
+        candidates = _mirror(_drop_early(_mirror(candidates)))  # likewise drops the times that lie after a later line
+    upper_bounds = _upper_bounds(candidates)
+    first_periods = next(filter(None, candidates), None)
     time = None if first_periods is None else _estimate(first_periods, -UNBOUNDED_NS)
     earliest = -UNBOUNDED_NS
     placed = []
-    for (number, text), stamp, periods, latest in zip(lines, stamps, options, upper_bounds, strict=True):
+    for (number, text), stamp, periods, latest in zip(lines, stamps, candidates, upper_bounds, strict=True):
         if periods and time is not None:
             time, earliest = _estimate(periods, time), periods[0][0]
         bounds = (-UNBOUNDED_NS, UNBOUNDED_NS) if clock.foreign else (earliest, max(earliest, latest))
@@ -163,28 +164,30 @@ def _true_times(stamp: Timestamp, zone_ns: int, clock: Clock) -> list[Range]:
     return clock.true_times(stamp.time, stamp.resolution) if zone_ns and not found else found
 
 
-def _drop_early(options: Sequence[list[Range]]) -> list[list[Range]]:
+def _drop_early(candidates: Sequence[list[Range]]) -> list[list[Range]]:
     """Removes the times that lie before an earlier line. A line that is out of order keeps all of its times."""
     kept = []
     floor = -UNBOUNDED_NS  # the earliest time at which the previous line may have been written
-    for periods in options:
+    for periods in candidates:
         limit = floor - DISORDER_NS
         possible = [(max(begin, limit), end) for begin, end in periods if end >= limit]
-        if periods:
-            floor = max(floor, min(possible)[0]) if possible else min(periods)[0]
+        if possible:
+            floor = max(floor, min(begin for begin, _ in possible))
+        elif periods:  # the line is out of order, so the following ones are compared with it alone
+            floor = min(begin for begin, _ in periods)
         kept.append(possible or periods)
     return kept
 
 
-def _mirror(options: Sequence[list[Range]]) -> list[list[Range]]:
+def _mirror(candidates: Sequence[list[Range]]) -> list[list[Range]]:
     """Reverses the direction of time."""
-    return [sorted((-end, -begin) for begin, end in periods) for periods in reversed(options)]
+    return [sorted((-end, -begin) for begin, end in periods) for periods in reversed(candidates)]
 
 
-def _upper_bounds(options: Sequence[list[Range]]) -> list[int]:
+def _upper_bounds(candidates: Sequence[list[Range]]) -> list[int]:
     """Returns the latest time of each line. A line without a time is bounded by the next one that has one."""
     bounds, latest = [], UNBOUNDED_NS
-    for periods in reversed(options):
+    for periods in reversed(candidates):
         latest = max((end for _, end in periods), default=latest)
         bounds.append(latest)
     return bounds[::-1]
@@ -195,5 +198,5 @@ def _estimate(periods: Sequence[Range], previous: int) -> int:
     following = [(begin, end) for begin, end in periods if end >= previous - DISORDER_NS] or periods
     narrow = [(begin, end) for begin, end in following if end - begin <= DISORDER_NS] or following
     begin, end = narrow[0]
-    middle = begin if end - begin <= DISORDER_NS else (begin + end) // 2
-    return max(middle, min(previous, end))
+    guess = begin if end - begin <= DISORDER_NS else (begin + end) // 2
+    return max(guess, min(previous, end))  # not before the previous line, as far as the period allows

@@ -3,6 +3,9 @@
 The file may contain millions of messages, but a page only a few thousand. The first pass collects all send times, to
 choose the interval to embed. The second pass reads that interval, and derives the nodes' initial states from the
 records before it.
+
+Three intervals are nested: the whole file, the embedded interval, and the initial view, which the page shows when it
+opens. The `focus` is the start and the end of the anomaly that the initial view should show.
 """
 
 from __future__ import annotations
@@ -27,6 +30,8 @@ MAX_NODES: Final = 30
 INITIAL_VIEW_NS: Final = 2_000_000_000
 MAX_INITIAL_MESSAGES: Final = 250
 """The limit on messages in the initial view, beyond which they become indistinguishable."""
+_MIN_INTERVAL_NS: Final = 1000
+"""The page counts in microseconds, so a shorter interval would be empty."""
 IN_FLIGHT, DELIVERED, LOST = range(3)
 
 
@@ -174,7 +179,7 @@ def _outline(path: Path, listed: Sequence[str]) -> Outline | None:
     if begin is None:
         return None
     others = sorted({plain(name, 40) for name in seen} - set(listed))
-    return Outline(sorted(sends), [*listed, *others][:MAX_NODES], Interval(begin, max(end, begin + 1000)))
+    return Outline(sorted(sends), [*listed, *others][:MAX_NODES], Interval(begin, max(end, begin + _MIN_INTERVAL_NS)))
 
 
 def _initial_view(outline: Outline, focus: tuple[int, int] | None) -> Interval:
@@ -184,19 +189,19 @@ def _initial_view(outline: Outline, focus: tuple[int, int] | None) -> Interval:
         return Interval(max(everything.begin_ns, everything.end_ns - INITIAL_VIEW_NS), everything.end_ns)
     end_ns = min(focus[1] + INITIAL_VIEW_NS // 10, everything.end_ns)
     begin_ns = max(focus[0] - INITIAL_VIEW_NS // 10, end_ns - INITIAL_VIEW_NS, everything.begin_ns)
-    return Interval(min(begin_ns, end_ns - 1000), end_ns)
+    return Interval(min(begin_ns, end_ns - _MIN_INTERVAL_NS), end_ns)
 
 
 def _narrow(outline: Outline, view: Interval, focus: tuple[int, int] | None) -> Interval:
     """Shrinks the initial view to a legible number of messages, most of them before the anomaly's end."""
     sends, end_ns = outline.sends, view.end_ns
     if focus is not None:
-        soon = bisect_right(sends, focus[1]) + MAX_INITIAL_MESSAGES // 5
-        if soon < len(sends):
-            end_ns = min(end_ns, sends[soon])
+        newest = bisect_right(sends, focus[1]) + MAX_INITIAL_MESSAGES // 5  # a fifth may follow the anomaly
+        if newest < len(sends):
+            end_ns = min(end_ns, sends[newest])
     oldest = bisect_right(sends, end_ns) - MAX_INITIAL_MESSAGES
     begin_ns = max(view.begin_ns, sends[oldest]) if oldest > 0 else view.begin_ns
-    return Interval(min(begin_ns, end_ns - 1000), end_ns)
+    return Interval(min(begin_ns, end_ns - _MIN_INTERVAL_NS), end_ns)
 
 
 def _embedded_interval(outline: Outline, view: Interval) -> Interval:
@@ -204,13 +209,13 @@ def _embedded_interval(outline: Outline, view: Interval) -> Interval:
     sends = outline.sends
     if len(sends) <= MAX_MESSAGES:
         return outline.whole
-    before, after = bisect_left(sends, view.begin_ns), bisect_right(sends, view.end_ns)
-    spare = MAX_MESSAGES - (after - before)
+    view_low, view_high = bisect_left(sends, view.begin_ns), bisect_right(sends, view.end_ns)  # positions in `sends`
+    spare = MAX_MESSAGES - (view_high - view_low)
     if spare <= 0:
-        return Interval(sends[after - MAX_MESSAGES], view.end_ns)
+        return Interval(sends[view_high - MAX_MESSAGES], view.end_ns)
     # Half of the spare messages go to each side, unless the file begins or ends there.
-    low = max(0, before - spare // 2)
-    high = min(len(sends), low + MAX_MESSAGES)
+    centred_low = max(0, view_low - spare // 2)
+    high = min(len(sends), centred_low + MAX_MESSAGES)
     low = max(0, high - MAX_MESSAGES)
     end_ns = outline.whole.end_ns if high == len(sends) else sends[high - 1]
     return Interval(outline.whole.begin_ns if low == 0 else sends[low], max(end_ns, view.end_ns))
@@ -299,11 +304,11 @@ class _Reader:
             return
         text = "" if record.text is None else plain(record.text, 300)
         message = Message(time, node, peer, plain(record.message, 30), text, whole(record.term))
-        self._sent[_number(record.message)] = message
+        self._sent[_message_id(record.message)] = message
         self._diagram.messages.append(message)
 
     def _arrive(self, time: int, event: str, record: Record) -> None:
-        message = self._sent.get(_number(record.message))
+        message = self._sent.get(_message_id(record.message))
         if message is None or time < message.sent_ns:
             return
         status = DELIVERED if event == "deliver" else LOST
@@ -333,7 +338,7 @@ class _Reader:
         state.down = None
 
 
-def _number(value: Any) -> str | int:
+def _message_id(value: Any) -> str | int:
     return value if isinstance(value, int) else plain(value, 30)
 
 

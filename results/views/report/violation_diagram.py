@@ -2,6 +2,8 @@
 
 Each node is a row and each message an arrow. Only the last messages of the offending node are drawn: that term's votes
 for an election invariant, and otherwise everything except routine traffic such as heartbeats.
+
+A *rail* is the y coordinate of a node's horizontal line. `found_ns` is when the simulator detected the violation.
 """
 
 from __future__ import annotations
@@ -74,6 +76,7 @@ def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, con
     details = anomaly.details
     stated_ns = stated_time(anomaly)
     found_ns = context.end_ns if stated_ns is None else stated_ns
+    # The offenders are the nodes that any detail names, alone or in a list, or else all nodes.
     named = {name for value in details.values() for name in (value, *listing(value)) if isinstance(name, str)}
     offenders = named.intersection(nodes) or set(nodes)
     reader = _Reader(offenders, plain(details.get("rule") or ""), whole(details.get("term")))
@@ -106,7 +109,7 @@ class _Reader:
             elif event == "role":
                 self._role(time, plain(record.node, 40), record.role, whole(record.term))
             elif event == "crash":
-                self._role(time, plain(record.node, 40), None, None)
+                self._role(time, plain(record.node, 40), role=None, term=None)
                 self.downs.append(_Downtime(plain(record.node, 40), time))
             elif event == "start":
                 self._start(time, plain(record.node, 40))
@@ -126,6 +129,7 @@ class _Reader:
                 down.started_ns = time
 
     def _send(self, time: int, record: Record, sent: dict[Any, _Message]) -> None:
+        """Keeps a message unless it is routine, and adds it to `sent`, where its delivery or loss will find it."""
         text = plain(record.text or "", 300)
         message = _Message(time, plain(record.node, 40), plain(record.peer, 40), text, whole(record.term))
         if self._elections and text.startswith(_VOTES) and self._term in (None, message.term):
@@ -156,14 +160,13 @@ def _draw(
     draw_faults(picture, context, scale)
     picture.rows_top = picture.height
     row = TALL_ROW if len(shown) <= FEW_NODES else ROW
-    # A rail is the height of a node's line.
     rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}
     picture.rows += [Label(GUTTER - 12, rail + 4, shorten(name, 15)) for name, rail in rails.items()]
     picture.height = picture.height + ROW + row * (len(shown) - 1) + 4
     for span in reader.leader_spans:
         if span.node in rails and span.end_ns >= scale.begin_ns:
-            until = span._replace(end_ns=min(span.end_ns, found_ns))
-            picture.leaders.append(leader_bar(until, scale, rails[span.node] - 8))
+            clipped = span._replace(end_ns=min(span.end_ns, found_ns))
+            picture.leaders.append(leader_bar(clipped, scale, rails[span.node] - 8))
     for down in downs:
         if (down.started_ns or found_ns) >= scale.begin_ns:
             picture.leaders.append(_downtime_bar(down, scale, rails[down.node] - 8, found_ns))
@@ -196,11 +199,12 @@ def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mappin
     """Draws the message arrows, omitting labels that would overlap. The tooltip always has the full text."""
     free: dict[float, float] = {}  # for each height of labels, the position from which it is free
     for message in messages:
-        x, rail, other = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]
-        side = 9 if other > rail else -9  # the arrow starts and ends this far from the rails
+        x, from_y, to_y = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]
+        points_down = to_y > from_y
+        margin = 9 if points_down else -9  # the arrow starts and ends this far from the rails
         arrived = message.until_ns is not None and not message.lost
         end_x = scale.positions[-1] if message.until_ns is None else scale.at(message.until_ns)
-        label, text_y = _label(message), rail + (20 if side > 0 else -12)
+        label, text_y = _label(message), from_y + (20 if points_down else -12)
         text_x = min(x + 6, scale.positions[-1] - SMALL_PX * len(label))
         fits = free.get(text_y, 0.0) <= text_x
         if fits:
@@ -208,9 +212,9 @@ def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mappin
         picture.arrows.append(
             Arrow(
                 x=x,
-                y=rail + side,
+                y=from_y + margin,
                 end_x=end_x,
-                end_y=other - side if arrived else (rail + other) / 2,
+                end_y=to_y - margin if arrived else (from_y + to_y) / 2,
                 text=label if fits else "",
                 text_x=text_x,
                 text_y=text_y,
