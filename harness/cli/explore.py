@@ -122,9 +122,10 @@ def explore(
     if workers is not None:
         _reject({"jobs": jobs}, "--workers, which uses every worker thread")
     if resume is None:
-        store, is_real = None, _selects_real_nodes(given, from_file=experiment is not None)
+        store = None
+        is_real = _selects_real_nodes(given, from_file=experiment is not None)
     else:
-        learning_flag = "learn" if learns else "blind"
+        learning_flag = "learn" if learns else "blind"  # `learns` is None if neither flag was given
         _reject(search_wide | {learning_flag: learns}, "--resume, which keeps the original options")
         store = open_search(resume)
         given, is_real = _resumed_options(store, given, from_file=experiment is not None), store.settings.real
@@ -170,11 +171,12 @@ def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file:
 
     The user may repeat those that name code or hosts, such as --system, and must if the search is from elsewhere."""
     stored = normalize(store.settings.options)
-    explicit = explicit_options(stored)
+    repeatable = explicit_options(stored)
     if not from_file:  # a file may repeat the other options, since it usually is the one that started the search
-        _reject({key: given[key] for key in given if key not in explicit}, "--resume, which keeps the original options")
+        others = {key: given[key] for key in given if key not in repeatable}
+        _reject(others, "--resume, which keeps the original options")
     require_trusted(stored, given, store.origin)
-    return stored | {key: given[key] for key in explicit if key in given}
+    return stored | {key: given[key] for key in repeatable if key in given}
 
 
 def _real_session(
@@ -189,19 +191,19 @@ def _real_session(
     if notice:
         echo(notice, err=True)
     backend = type(space.plan.backend)
-    if cluster := connect_workers(workers):
-        cluster.check_backend(backend, "This search")
+    if dask := connect_workers(workers):
+        dask.check_backend(backend, "This search")
     capacity = 2 * (jobs or CLUSTERS_PER_CPU * available_cpus())  # a run is checked while the next one starts
     if not backend.runs_on_workers:  # such a backend has one set of hosts
         if jobs != 1:
             _reject({"jobs": jobs}, f"the {backend.name} backend, whose hosts serve one run at a time")
         capacity = 1
-    executor = cluster.real_executor() if cluster else ProcessExecutor(capacity)
+    executor = dask.real_executor() if dask else ProcessExecutor(capacity)
     if space.plan.backend.has_fixed_addresses:  # each machine has room for one cluster
         jobs = executor.machines
     store = store or _create_store(space.options, search_wide, real=True)
     explorer = Explorer(space.plan.experiment, store, keep_going=keep_going)
-    return RealSession(space.plan.experiment, store, explorer, space, executor, jobs, is_remote=cluster is not None)
+    return RealSession(space.plan.experiment, store, explorer, space, executor, jobs, is_remote=dask is not None)
 
 
 def _simulated_session(
@@ -215,16 +217,16 @@ def _simulated_session(
     experiment = build_experiment(DEFAULTS, STORED_DEFAULTS if store else {}, given)
     if not experiment.simulated:
         raise BadInput("This search is of the simulator, so it needs --cluster sim.")
-    if refused := NOT_OFFERED.intersection(given) - {"simulator-version"}:
+    if refused := NOT_OFFERED.intersection(given) - {"simulator-version"}:  # a resumed search has stored that option
         raise BadInput(f"A search cannot use the option {OPTIONS[min(refused)].name!r}.")
     check_expected(experiment.expected)
     plan = create_plan(experiment)
     plan.system.check(plan.system_options)
     node_loader.check(experiment)
-    cluster = connect_workers(workers)
+    dask = connect_workers(workers)
     options = {"simulator-version": Experiment().simulator_version, **given}
     store = store or _create_store(options, search_wide, varied=varied_options(experiment, given))
-    executor = cluster.simulation_executor() if cluster else local_executor(jobs)
+    executor = dask.simulation_executor() if dask else local_executor(jobs)
     return SimulatedSession(experiment, store, Explorer(experiment, store, keep_going=keep_going), executor)
 
 

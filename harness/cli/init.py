@@ -219,16 +219,18 @@ APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_
 @debug_option
 def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
-    entries, path = services.replace(",", " ").split(), compose[0]  # `entries` become the `services` option
+    path = compose[0]
+    entries = services.replace(",", " ").split()  # they become the `services` option of the TOML files
     overrides = _overrides(path, compose[1:])
-    service = client if client and _is_service(client, path, overrides) else None
-    project = read_project(path, entries, client=service, overrides=overrides)
+    client_service = client if client and _is_service(client, path, overrides) else None
+    project = read_project(path, entries, client=client_service, overrides=overrides)
     topology = infer_topology(project, DeclaredPorts())
+    # If clients call a server that keeps data, the system gets the template of a database instead.
     is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
-    if is_application and not project.selected:
+    if is_application and not project.selected:  # the nodes were inferred, so write them down for the user to correct
         entries = [*_role_entries(topology), *entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
-    system = _system_file(client, ports, is_service=service is not None, is_application=is_application)
+    system = _system_file(client, ports, is_service=client_service is not None, is_application=is_application)
     files = {"system.py": system, **_option_files(path, overrides, entries, topology)}
     missing = [name for name in files if not Path(name).exists()]
     if not missing:
@@ -237,7 +239,7 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     if overrides:
         echo(f"Merged {', '.join(overrides)} into {path}.")
     if client:
-        echo(f"The client is the {'service' if service else 'local command'} {client!r}.")
+        echo(f"The client is the {'service' if client_service else 'local command'} {client!r}.")
     for name, text in files.items():
         if name in missing:
             _create(name, text)
@@ -264,6 +266,7 @@ def _overrides(path: str, named: tuple[str, ...]) -> list[str]:
 
 
 def _option_files(path: str, overrides: list[str], entries: list[str], topology: Topology) -> dict[str, str]:
+    """Returns the texts of raftstorm.toml and night.toml, by file name."""
     options = {"compose": path, "compose-override": overrides, "services": entries, "system": "system.py"}
     lines = {key: f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value}
     lines["block-outbound"] = "block-outbound = true"
@@ -303,6 +306,7 @@ def _is_service(client: str, compose: str, overrides: list[str]) -> bool:
 
 
 def _ports_line(project: Project, topology: Topology) -> str:
+    """Returns the Python source that follows `client_ports = ` in system.py."""
     ports = tuple(dict.fromkeys(port for node in topology for port in node.client_ports))
     if not ports:
         return "()  # fill in, for example (8500,)"

@@ -58,7 +58,7 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
     if join is not None:
         folder = select_run(Path(options.get("results", DEFAULT_ROOT)), join)
         with ControlClient(folder):  # raises if the run has ended
-            _watch(folder)
+            _watch(folder)  # exits
     if experiment and not experiment.endswith(".toml"):
         options = reopen_options(experiment, options)
     elif experiment:
@@ -67,29 +67,35 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
     plan, notice = dispatch.prepare_plan(options)
     if notice:
         echo(notice, err=True)
-    session = BackgroundRun(dispatch.with_seed_and_name(plan.experiment))
+    background_run = BackgroundRun(dispatch.with_seed_and_name(plan.experiment))
     try:
         if _has_terminal():
             import_module("raftstorm.harness.live.screen.app")  # slow, so overlap it with the run's startup
-        connection = session.connect()
+        connection = background_run.connect()
     except BaseException:  # do not leave the run unattended
-        session.interrupt()
+        background_run.interrupt()
         raise
     with connection:  # holds off the idle timeout
-        _watch(session.folder, session)
+        _watch(background_run.folder, background_run)
 
 
-def _watch(folder: Path, session: BackgroundRun | None = None) -> NoReturn:
-    """Follows a run and exits with its exit code. `session` is set if this process started the run."""
-    failed: list[str] = []  # `_without_screen` adds the commands that fail
-    end = _on_screen(folder, session) if _has_terminal() else _without_screen(folder, session, failed)
-    if end is not None:
-        echo(end.get("summary") or end["text"])
-        if failed and end["verdict"] != Verdict.INVALID:
-            raise BadInput(f"The run did not follow its script: {plural(len(failed), 'command')} failed. {failed[0]}")
-        raise click.exceptions.Exit(EXIT_CODES[Verdict(end["verdict"])])
-    if session is not None and (code := session.wait()) >= 0:  # a negative code means that a signal killed the run
-        echo(session.error(), err=True)
+def _watch(folder: Path, background_run: BackgroundRun | None = None) -> NoReturn:
+    """Follows a run and exits with its exit code. `background_run` is set if this process started the run."""
+    failed_commands: list[str] = []  # `_without_screen` adds the commands that fail
+    end_event = (
+        _on_screen(folder, background_run)
+        if _has_terminal()
+        else _without_screen(folder, background_run, failed_commands)
+    )
+    if end_event is not None:
+        echo(end_event.get("summary") or end_event["text"])
+        if failed_commands and end_event["verdict"] != Verdict.INVALID:
+            commands = plural(len(failed_commands), "command")
+            raise BadInput(f"The run did not follow its script: {commands} failed. {failed_commands[0]}")
+        raise click.exceptions.Exit(EXIT_CODES[Verdict(end_event["verdict"])])
+    # A negative code means that a signal killed the run.
+    if background_run is not None and (code := background_run.wait()) >= 0:
+        echo(background_run.error(), err=True)
         raise click.exceptions.Exit(code)
     raise CannotRun(
         f"{folder.name} ended without a verdict. Check its stored history with raftstorm check {folder.name}, "
@@ -101,22 +107,28 @@ def _has_terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def _without_screen(folder: Path, session: BackgroundRun | None, failed: list[str]) -> Mapping[str, Any] | None:
-    """Executes standard input. On real nodes, the commands that fail are added to `failed`."""
+def _without_screen(
+    folder: Path, background_run: BackgroundRun | None, failed_commands: list[str]
+) -> Mapping[str, Any] | None:
+    """Executes the commands on standard input. Returns the run's last event, or None if no verdict came.
+
+    The commands that fail are added to `failed_commands`, except in a simulation that this process has started."""
     with ControlClient(folder) as client:
-        if session is None:
-            return LiveScript(client, failed).execute(sys.stdin, stop_at_end=False)
-        signal.signal(signal.SIGINT, lambda number, frame: session.interrupt())
-        if session.is_virtual:
+        if background_run is None:
+            return LiveScript(client, failed_commands).execute(sys.stdin, stop_at_end=False)
+        signal.signal(signal.SIGINT, lambda number, frame: background_run.interrupt())
+        if background_run.is_virtual:
             return SimulatorScript(client, []).execute(sys.stdin)
-        return LiveScript(client, failed).execute(sys.stdin)
+        return LiveScript(client, failed_commands).execute(sys.stdin)
 
 
-def _on_screen(folder: Path, session: BackgroundRun | None) -> Mapping[str, Any] | None:
-    """Shows the live screen. If the user detaches, this process exits and the run continues."""
+def _on_screen(folder: Path, background_run: BackgroundRun | None) -> Mapping[str, Any] | None:
+    """Shows the live screen. Returns the run's last event, or None if the connection was lost before it.
+
+    If the user detaches, this process exits and the run continues."""
     from raftstorm.harness.live.screen.app import LiveScreen  # Textual starts slowly
 
-    screen = LiveScreen(folder, None if session is None else session.interrupt)
+    screen = LiveScreen(folder, None if background_run is None else background_run.interrupt)
     screen.run(mouse=False)  # keeps the terminal's text selection working
     if screen.end is None and not screen.lost:
         echo(f"{folder.name} is still running. To reconnect: raftstorm live --join {folder.name}")
@@ -130,5 +142,6 @@ def reopen_options(run: str, options: Mapping[str, Any]) -> dict[str, Any]:
     folder = find(Path(options.get("results", DEFAULT_ROOT)), run)
     if others := sorted(options.keys() - REOPEN_OPTIONS - {"cluster"}):
         raise BadInput(f"{folder.name} is replayed with its recorded options: remove --{OPTIONS[others[0]].name}.")
-    seed = reopen_request(folder, folder, "", options).experiment.seed
+    # Only the seed of this request is used, so its new directory and its command do not matter.
+    seed = reopen_request(folder, into=folder, command="", named=options).experiment.seed
     return {**options, "cluster": "sim", "opens": str(folder.path), "seed": seed}

@@ -52,7 +52,7 @@ _OVERRIDES: Final = OPTIONS.keys() - {
     *("nemesis", "nemesis-interval", "schedule", "schedule-shape", "time-limit"),
     *("steered", "unattended", "opens", "node-command"),
 }
-"""The options of `replay`, without those that shrinking chooses. They are hidden from --help, as they are there."""
+"""These replace a recorded option, as in `raftstorm replay`, and are hidden from --help. Shrinking chooses the rest."""
 
 
 @click.command()
@@ -212,8 +212,9 @@ def shrink_real(
     """Shrinks `source`, a run on real nodes that `replay` repeats, into a new run."""
     failure = main_failure(source)
     recording = read_recording(source, replay, failure)
-    script = Script(tuple(fault.by_name for fault in recording.faults))
-    before = Schedule(script, round(recording.length_s, 1), recording.final_restart)
+    recorded_script = Script(tuple(fault.by_name for fault in recording.faults))
+    before = Schedule(recorded_script, round(recording.length_s, 1), recording.final_restart)
+    # Every trial is `template` with a number and a schedule of its own, so the options for random faults are dropped.
     experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
     options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
     template = RealTrial(experiment, options, number=0, choices={}, script=Script())
@@ -222,11 +223,11 @@ def shrink_real(
         jobs = 1
     with (
         show_progress("reproducing", minutes * 60) as progress,
-        open_trials(None, progress, ProcessExecutor(jobs), jobs) as trials,
+        open_trials(store=None, progress=progress, executor=ProcessExecutor(jobs), jobs=jobs) as trials,
     ):
         progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure_title(failure)}")
         progress.status = trials.status
-        target = Target([msgspec.structs.replace(failure, system="")])
+        target = Target([msgspec.structs.replace(failure, system="")])  # the failures of trials name no system
         shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, target, progress)
         if shrunk := shrinker.shrink():
             progress.begin("storing")

@@ -5,6 +5,9 @@ a command on the node, so a server that responds to status polls is inspected on
 
 A fault may excuse an exit, and yet a panic in the server's log fails the run. Such an exit counts as a crash here, so
 that the run ends instead of going on for minutes.
+
+A server is *held* by an active fault that will start it on healing. It is *left* by a fault that made it exit but
+will not start it, so the `Watchdog` must.
 """
 
 from __future__ import annotations
@@ -75,8 +78,7 @@ class ExitWatcher:
         self._count_failures = count_failures
         self._logged_failures: Counter[str] = Counter()
         """How many anomalies each node's log had when it was last read."""
-        self._scanned: list[ServerExit] = []
-        """The exits after which the log has been read."""
+        self._exits_with_log_read: list[ServerExit] = []
         self._world = world
         self._monitor = monitor
         self._servers = [_Server(world, system, node, self._faulty_dependencies) for node in nodes]
@@ -84,9 +86,8 @@ class ExitWatcher:
         self._nemesis: list[Event] = []
         self._downtimes: list[Downtime] = []
         """The periods in which a fault may keep a server down."""
-        self._reported: list[ServerExit] = []
-        """The exits that have been reported as crashes."""
-        self._quoted: set[tuple[str, str]] = set()
+        self._reported_crashes: list[ServerExit] = []
+        self._quoted_errors: set[tuple[str, str]] = set()
         """Each node and error that `describe` has quoted."""
         self._failed_restarts: set[tuple[str, int | None]] = set()
         """Each node that has failed to start, with the time at which its fault began to heal."""
@@ -130,7 +131,8 @@ class ExitWatcher:
     def _is_left_by_fault(self, exited: ServerExit) -> bool:
         """Returns whether a fault has caused this exit, but counts as healed and so will not start the server.
 
-        A server may notice a disk error or a dead child late. Or it may respond after a restart, and then exit."""
+        Either the server responded after the fault restarted it, and then exited. Or it was running before the healing
+        began, and was late to notice a disk error or a dead child."""
         if self._is_failed_restart(exited):
             return True
         noticed_late = [each for each in self._downtimes if Effect.IMPAIRS_DISK in each.effects or each.kills_child]
@@ -186,9 +188,9 @@ class ExitWatcher:
         lines = process_log(exited, self.exits, whole_log or "")
         crash = exited.crash(lines)
         error = exited.node, crash.site if crash else exited.how
-        if error in self._quoted:
+        if error in self._quoted_errors:
             return f"at {exited.time / 1e9:.3f} s: {exited.node} {exited.how} again, for the same reason"
-        self._quoted.add(error)
+        self._quoted_errors.add(error)
         return exited.describe(log=lines)
 
     async def inspect_all(self) -> None:
@@ -200,10 +202,10 @@ class ExitWatcher:
             if self._accidents is not None:
                 await self._accidents.poll()
             for exited in self.exits:
-                if exited in self._reported:
+                if exited in self._reported_crashes:
                     continue
                 if is_crash(exited, self._downtimes) or await self._panicked(exited):
-                    self._reported.append(exited)
+                    self._reported_crashes.append(exited)
                     await on_crash(exited)
                 else:
                     await self._notice_failed_restart(exited)
@@ -216,6 +218,7 @@ class ExitWatcher:
             await self._inspect([server for server in self._servers if self._is_due(server)])
 
     async def _notice_failed_restart(self, exited: ServerExit) -> None:
+        """Calls `on_failed_restart` if this exit is a failed restart, but only once for each node and fault."""
         if self._is_failed_restart(exited):
             covering = [period for period in self._downtimes if period.covers(exited)]
             attempt = exited.node, covering[-1].healing
@@ -224,10 +227,11 @@ class ExitWatcher:
                 self.on_failed_restart(await self.describe(exited), exited)
 
     async def _panicked(self, exited: ServerExit) -> bool:
-        """Returns whether the log has a new anomaly. Each exit is examined once."""
-        if self._count_failures is None or exited in self._scanned or exited.expected or exited.code in ORDERLY_CODES:
+        """Returns whether the node's log has gained an anomaly. It is read once after each exit that may be a panic."""
+        is_orderly = exited.expected or exited.code in ORDERLY_CODES
+        if self._count_failures is None or exited in self._exits_with_log_read or is_orderly:
             return False
-        self._scanned.append(exited)
+        self._exits_with_log_read.append(exited)
         if any(Effect.IMPAIRS_DISK in period.effects and period.covers(exited) for period in self._downtimes):
             return False  # the fault may yet record that refusing to start was right
         node = next(server.node for server in self._servers if server.node.name == exited.node)
@@ -265,9 +269,9 @@ class _Server:
         self.exits: list[ServerExit] = []
         self.inspected_ns = 0
         self.down = False
-        self._records: int | None = None
-        """How many of the node's records have been read."""
-        self._alive_ns: int | None = None
+        self._records_read: int | None = None
+        """How many of the node's exit records have been read, or None before the first inspection."""
+        self._seen_running_ns: int | None = None
         """When the server was last seen running, unless an exit has been recorded since."""
 
     async def inspect(self) -> None:
@@ -284,22 +288,25 @@ class _Server:
         """Reads the new records. Returns False if the server is gone and none of them accounts for that."""
         before_ns = self._world.now()
         running = await node_pid(self._system, self.node) is not None
-        records = await read_exits(self.node, self._world.now, skip=self._records or 0)
-        is_first = self._records is None
-        self._records = (self._records or 0) + len(records)
+        records = await read_exits(self.node, self._world.now, skip=self._records_read or 0)
+        is_first = self._records_read is None
+        self._records_read = (self._records_read or 0) + len(records)
         if is_first:  # exits from before the first inspection were attempts to start, and only a final one counts
             records = [] if running else records[-1:]
         for exited in records:
             self.exits.append(self._classify(exited))
         self.down = not running
         if running:
-            self._alive_ns = before_ns
-        if self._alive_ns is not None and any(exited.time >= self._alive_ns for exited in records):
-            self._alive_ns = None
-        return running or self._alive_ns is None
+            self._seen_running_ns = before_ns
+        if self._seen_running_ns is not None and any(exited.time >= self._seen_running_ns for exited in records):
+            self._seen_running_ns = None
+        return running or self._seen_running_ns is None
 
     def _classify(self, exited: ServerExit) -> ServerExit:
-        """Marks an exit as expected if the system declares its code, or the service relies on its restart policy."""
+        """Marks an exit as expected if the system declares its code.
+
+        So is the exit of a service that its restart policy will start again, if it has dependencies and one of them
+        had a fault or the cluster is still starting."""
         if exited.code in traits(self._system).expected_exit_codes:
             return msgspec.structs.replace(exited, expected=True)
         if self.node.server is None or not self.node.layout.dependencies or exited.signalled:
@@ -311,15 +318,15 @@ class _Server:
         return msgspec.structs.replace(exited, expected=faulty is not None, faulty_dependencies=faulty)
 
     async def _add_unrecorded_exit(self) -> None:
-        assert self._alive_ns is not None
+        assert self._seen_running_ns is not None
         log = []
         with suppress(CannotRun):
             log = (await log_tail(self.node)).splitlines()
         gone = ServerExit(
-            node=self.node.name, code=None, started=0, earliest=self._alive_ns, time=self.inspected_ns, log=log
+            node=self.node.name, code=None, started=0, earliest=self._seen_running_ns, time=self.inspected_ns, log=log
         )
         self.exits.append(gone)
-        self._alive_ns = None
+        self._seen_running_ns = None
 
 
 class Watchdog:

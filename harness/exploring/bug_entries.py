@@ -78,7 +78,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def also_as(self) -> str:
         """Names the symptoms other than the first, if there are any."""
-        titles = dict.fromkeys(failure_title(replace(each, trigger="")) for each in self.group.symptoms)
+        without_class = [replace(each, trigger="") for each in self.group.symptoms]  # the heading already has the class
+        titles = dict.fromkeys(map(failure_title, without_class))
         others = list(titles)[1:]
         return f"also as {', '.join(others)}" if others else ""
 
@@ -107,6 +108,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def cause(self) -> str:
+        """The cause, or an empty string if it only repeats the failure's text."""
         return "" if self.group.cause == self.group.text else self.group.cause
 
     @property
@@ -260,6 +262,7 @@ def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
     if bug.schedule:
         group_keys.add(bug.schedule.failure.group_key)
     stored = [each for run in runs if run for each in _failures_of(run)]
+    # A failure that is read from a verdict names a system, and those in the journal do not.
     in_verdicts = [each for each in stored if replace(each.failure, system="").group_key in group_keys]
     with_cause = [each for each in in_verdicts if each.cause]
     best = [*with_cause, *in_verdicts, fallback][0]
@@ -268,7 +271,7 @@ def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
 
 def _failures_of(run: Path) -> list[ObservedFailure]:
     try:
-        return [group.evidence[0] for group in failure_groups({}, RunFolder(run).verdict() or {})]
+        return [group.evidence[0] for group in failure_groups(run={}, verdict=RunFolder(run).verdict() or {})]
     except StoreError:
         return []
 
@@ -303,7 +306,7 @@ def _common_circumstance(bug: Bug, failure: Failure) -> str:
     """Returns the narrowest circumstance that one of a bug's symptoms has always come after, or an empty string."""
     if bug.failure.trigger == triggers.NO_FAULT:
         return ""  # a failure that needs no fault can also come after one
-    if bug.failure.trigger == triggers.UNKNOWN:
+    if bug.failure.trigger == triggers.UNKNOWN:  # all that is known is that some fault came first
         return triggers.FAULT
     circumstances = [set(each.after) for each in bug.occurrences if each.group.primary.has_name_of(failure)]
     if bug.schedule:

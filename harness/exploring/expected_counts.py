@@ -1,4 +1,7 @@
-"""Counts what each `--expected` pattern covered during a search."""
+"""Counts what each `--expected` pattern covered during a search.
+
+A pattern *covers* the failures that it *matches*, and also those that may be their consequences.
+"""
 
 from __future__ import annotations
 
@@ -59,11 +62,11 @@ def _covered_failures(outcomes: Sequence[Outcome], pattern: str, system: str) ->
     """Returns the failures that a pattern has matched, and then their consequences."""
     texts: dict[_FailureKey, list[str]] = {}  # one text for each run
     for outcome in outcomes:
-        of_run = {}
+        text_in_run = {}  # a run counts once for each key
         for finding in _covered_findings(outcome, pattern):
             key = _FailureKey(finding.id, failure_title(finding.failure), _is_matched(finding, pattern, system))
-            of_run[key] = finding.text
-        for key, text in of_run.items():
+            text_in_run[key] = finding.text
+        for key, text in text_in_run.items():
             texts.setdefault(key, []).append(text)
     failures = [CoveredFailure(*key, runs=len(run_texts), text=run_texts[0]) for key, run_texts in texts.items()]
     return sorted(failures, key=lambda failure: not failure.matched)

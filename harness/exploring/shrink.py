@@ -76,7 +76,8 @@ TIMING_STREAMS: Final = ("network", "machine")
 class FailingRun:
     """A failing run converted to a script.
 
-    `failed_after_s` counts from the start of the main phase. It is only known if an invariant was violated."""
+    `failed_after_s` counts from the start of the main phase. It is only known if an invariant was violated. `goal`
+    has those of the failures that each candidate is watched for."""
 
     scenario: Scenario
     failures: frozenset[Failure]
@@ -118,9 +119,9 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
 def _cheapest_goal(simulated: Simulated, failures: Set[Failure]) -> Goal:
     """Selects the symptoms that take the least simulation and checking to detect."""
     reads_end_ns = next((phase["end"] for phase in simulated.phases if phase["name"] == FINAL_READS), simulated.end)
-    early = {finding.rule for finding in simulated.findings if finding.time <= reads_end_ns}
+    rules_broken_early = {finding.rule for finding in simulated.findings if finding.time <= reads_end_ns}
     violations = frozenset(failure for failure in failures if failure.checker == SIMULATION)
-    if any(failure.rule in early for failure in violations):
+    if any(failure.rule in rules_broken_early for failure in violations):
         return Goal(violations, early=True)
     if anomalies := frozenset(failure for failure in failures if failure.workload):
         return Goal(anomalies)
@@ -170,7 +171,7 @@ class Shrinker:
         """Returns a variant of the scenario that reproduces the failure, adjusting timings if necessary, or None if
         no variant fails."""
         self._begin("reproducing", run.scenario)
-        candidates = [run.scenario, *_timing_variants(run.scenario, TIMING_ATTEMPTS, (0.0, run.main_start_s))]
+        candidates = [run.scenario, *_timing_variants(run.scenario, TIMING_ATTEMPTS, at_s=(0.0, run.main_start_s))]
         failing = self._first_failing(candidates)
         return None if failing is None else candidates[failing]
 
@@ -178,7 +179,9 @@ class Shrinker:
         """Minimizes a failing scenario. If the search is stopped, the smallest one so far is returned."""
         short = scenario if failed_after_s is None else truncate(scenario, failed_after_s + MARGIN_S)
         # The final checks send their own requests, which could expose the bug in place of the script's.
-        candidates = [short.without_final_checks(), *([] if short is scenario else [short])]
+        candidates = [short.without_final_checks()]
+        if short is not scenario:
+            candidates.append(short)
         scenario = self._first_of("reducing time", scenario, candidates)
         for _ in range(ROUNDS):
             before = scenario.size
@@ -258,6 +261,8 @@ class Shrinker:
         return scenario if failing is None else candidates[failing]
 
     def _minimize(self, items: Sequence[T], make: Callable[[Sequence[T]], Scenario], *, empty: bool = True) -> Scenario:
+        """Returns the scenario that `make` builds from the fewest `items` that fail. With `empty`, that may be none."""
+
         def first_failing(smallest: list[T], candidates: Iterable[list[T]]) -> int | None:
             return self._first_failing(map(make, candidates), make(smallest))
 
@@ -282,7 +287,7 @@ class Shrinker:
                 if self.progress.should_stop():
                     self._cut_short = True
                     return
-                shared = None
+                shared = None  # the start that it has in common with `base`, which need not be simulated again
                 if base is not None and base.experiment == scenario.experiment:
                     shared = worthwhile_prefix(base.script, scenario.script)
                 yield Candidate(scenario.experiment, index, scenario.script, goal=self.goal, shared=shared)
@@ -334,7 +339,7 @@ def _endings(scenario: Scenario) -> Iterator[Scenario]:
     for kept_s in takewhile(lambda kept_s: kept_s <= 0.75 * limit_s, KEPT_ENDS_S):
         ending = skip_start(scenario, round(limit_s - kept_s, 3))
         if ending.script.operations:
-            yield from (ending, *_timing_variants(ending, ATTEMPTS_PER_START - 1, (0.0,)))
+            yield from (ending, *_timing_variants(ending, ATTEMPTS_PER_START - 1, at_s=(0.0,)))
 
 
 def _operations_of(workloads: Set[str], scenario: Scenario) -> Iterator[Scenario]:
@@ -355,6 +360,7 @@ def _thinned(scenario: Scenario) -> Iterator[Scenario]:
 
 
 def _truncations(scenario: Scenario, failed_after_s: float | None) -> Iterator[Scenario]:
+    """Yields the scenario with earlier ends, the shortest first. Each saves at least 5 % of its length."""
     limit_s = scenario.experiment.time_limit
     ends_s = [fault.until_s for fault in scenario.script.faults]
     ends_s += [operation.time / NS for operation in scenario.script.operations]
@@ -376,7 +382,7 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
     faults_on = {name: sum(repr(name) in repr(fault.exact) for fault in scenario.script.faults) for name in names}
     for subset in sorted(combinations(names, MIN_NODES), key=lambda subset: -sum(faults_on[name] for name in subset)):
         fewer = restrict_to_nodes(scenario, subset)
-        yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, (0.0,)))
+        yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, at_s=(0.0,)))
 
 
 def run_candidate(candidate: Candidate) -> Outcome:

@@ -94,7 +94,8 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
 
     @property
     def failure(self) -> Failure:
-        signature = failure("", StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected), self.rule)
+        anomaly = StoredAnomaly(self.kind, self.text, self.checker, expected=self.expected)
+        signature = failure("", anomaly, self.rule)  # the failures of a search name no system
         return msgspec.structs.replace(signature, site=self.site, cannot_restart=self.cannot_restart)
 
 
@@ -114,7 +115,7 @@ def coverage_counts(results: Sequence[Result]) -> dict[str, int]:
 
 
 def shortfalls(results: Sequence[Result]) -> dict[str, int]:
-    """Returns the minimum of each count that is too low, or nothing if the run is unknown for another reason too."""
+    """Returns how high each count that is too low must be. It is empty if the run is unknown for another reason too."""
     minimums: dict[str, int] = {}
     for result in results:
         if result.verdict is Verdict.UNKNOWN:
@@ -154,7 +155,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     counts: dict[str, int] = {}
     """The number of successful operations of each type, and of effective faults of each kind."""
     shortfalls: dict[str, int] = {}
-    """The minimum of each count that is too low, if nothing else makes the verdict unknown."""
+    """The required value of each count that is too low, if nothing else makes the verdict unknown."""
     error: str | None = msgspec.field(default=None, name="trouble")
     """The traceback of a harness error that ended the trial."""
     virtual_s: float = 0.0
@@ -256,14 +257,14 @@ def unknown_reasons(results: Iterable[Result]) -> tuple[str, ...]:
 
 
 def first_findings(results: Iterable[Result], simulated: Simulated, history: History) -> tuple[Finding, ...]:
-    """Returns the findings of an invalid run."""
+    """Returns the findings of an invalid simulated run, after tracing its anomalies to their causes."""
     verdict = {"verdict": Verdict.INVALID.value, "anomalies": serialize_anomalies(results)}
     return findings_in(explained(verdict, simulated, history))
 
 
 def findings_in(verdict: Mapping[str, Any]) -> tuple[Finding, ...]:
     """Returns the findings in the content of a verdict.json."""
-    return tuple(map(_finding_of, flatten_groups(failure_groups({}, verdict))))
+    return tuple(map(_finding_of, flatten_groups(failure_groups(run={}, verdict=verdict))))
 
 
 def _finding_of(observed: ObservedFailure) -> Finding:

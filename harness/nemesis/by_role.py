@@ -5,6 +5,7 @@ Each role has its own quorum, so a kind plans within one role at a time, and see
 the role etcd. Kinds therefore need to know nothing about roles. A cluster of one role uses them unwrapped.
 
 The *replicas* are the nodes of the roles that serve clients. Every other role is a *supporting* one.
+`ClusterView.tiers` has the nodes of each role.
 """
 
 from __future__ import annotations
@@ -90,7 +91,7 @@ class ByRole(KindWrapper):
         if self._lacks_disks(nodes):
             return False
         # Plan the variant once, on a view that pretends to know whichever leaders this role could have.
-        if view.replicas:
+        if view.replicas:  # the role serves clients
             view = replace(view, leader=nodes[0], deposed=nodes[-1])
         elif self.kind.needs in SYSTEM_CAPABILITIES:
             return False
@@ -120,7 +121,7 @@ def by_role(
         if separator and role not in roles:
             raise plugins.unknown("role", role, roles)
     if topology is not None and topology.sidecars:
-        kinds = {
+        kinds = {  # a schedule may name a sidecar in a kill, a shutdown or a pause, even if there is only one role
             name: replace(kind, sidecars=topology.sidecars) if isinstance(kind, ProcessFault) else kind
             for name, kind in kinds.items()
         }

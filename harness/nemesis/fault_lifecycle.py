@@ -7,6 +7,8 @@
 
 Each fault runs in its own task, so that a slow one delays no other. A fault that could not be healed keeps its
 injection, and is retried when the nemesis heals everything.
+
+Each *poll* looks for a target. An *attempt* is an entry in the history: an injection, or a series of polls in vain.
 """
 
 from __future__ import annotations
@@ -163,15 +165,15 @@ class FaultLifecycle:
         self._variant = ""
         self._view = ClusterView(())
         """The view from which the latest attempt was planned."""
-        self._groups = set(named_groups(command.exact))
+        self._scopes = set(named_groups(command.exact))
         """The scopes that the details name, as in "leader@shard-1". None stands for a Raft role without a scope."""
         self._attempts = 0
         self._has_recorded_no_target = False
         self._given_up = Event(context.world)
-        self._interruptions: list[Task[None]] = []
+        self._healing_postponed_by: list[Task[None]] = []
         self._heal_entry: LoggedAction | None = None
         """The record of the healing in progress."""
-        self._failed_attempt: Evidence | None = None
+        self._failed_healing: Evidence | None = None
         """The evidence of the latest attempt to heal the fault, if that failed."""
         self.is_healing = False
         self.fault = command.fault
@@ -200,11 +202,13 @@ class FaultLifecycle:
 
     @property
     def _recorded_variant(self) -> str:
+        """The variant as the history names it. Where no node leads, "isolate-leader" is recorded as "isolate-one"."""
         is_leaderless = self._view.leaderless and self._role not in self._view.role_leaders
         return without_leader(self._variant) if is_leaderless else self._variant
 
     @property
     def _role(self) -> str:
+        """The role that the variant names, such as "etcd" for "minority@etcd", or an empty string."""
         return self._variant.partition(IN_ROLE)[2]
 
     @property
@@ -217,7 +221,7 @@ class FaultLifecycle:
 
     def postpone_healing(self, interruption: Task[None]) -> None:
         """Delays healing until this task ends, because another fault has taken one of the nodes."""
-        self._interruptions.append(interruption)
+        self._healing_postponed_by.append(interruption)
 
     def request_end(self) -> None:
         """Ends the fault as soon as possible. Idempotent."""
@@ -238,7 +242,7 @@ class FaultLifecycle:
         if self._injection is None:
             return
         if self._end_requested.done():
-            await self._stay_active()
+            await self._keep_late_fault_active()
         sustaining = self._start_sustaining(self._injection)
         try:
             await self._end_requested
@@ -249,7 +253,7 @@ class FaultLifecycle:
             await sustaining
         await self.heal()
 
-    async def _stay_active(self) -> None:
+    async def _keep_late_fault_active(self) -> None:
         """Lets a fault that took effect only after its scheduled end last for a moment."""
         with suppress(TimeoutError):
             async with self._context.world.timeout(LATE_FAULT_DURATION_S):
@@ -279,14 +283,15 @@ class FaultLifecycle:
 
     @property
     def _is_random(self) -> bool:
+        """True if the command neither insists on its variant nor gives exact details."""
         return not self._command.insist and self._command.exact is None
 
     async def _try_to_inject(self, rng: Random) -> bool:
         """Returns True if the fault is now active, or might be."""
-        keys = [group.removeprefix(KEY) for group in self._groups if group and group.startswith(KEY)]
+        keys = [scope.removeprefix(KEY) for scope in self._scopes if scope and scope.startswith(KEY)]
         if keys and self._context.locate is not None:
             await self._context.locate(keys)
-        roles: set[str | None] = {name for name in (self._role, *self._groups) if name}
+        roles: set[str | None] = {name for name in (self._role, *self._scopes) if name}
         if roles and self._context.find_leaders is not None:
             await self._context.find_leaders(roles, self._context.get_view())
         self._view = self._context.get_view()
@@ -302,14 +307,16 @@ class FaultLifecycle:
         # Nothing is awaited between taking the view and this line, so two faults cannot claim the same node.
         self._injection = injection
         self._has_recorded_no_target = False
-        return await self._begin(injection, self._next_entry(injection))
+        return await self._begin(injection, self._log_new_attempt(injection))
 
     def _choose_group(self, view: ClusterView, rng: Random) -> ClusterView:
-        """A bare "leader" or "follower-1" refers to the one group that the fault names, or else to a random one."""
-        named = [group for group in self._groups if group and not is_tier(group, view)]
+        """Returns the view of the replication group that a bare "leader" or "follower-1" refers to.
+
+        That is the one group that the fault names, or else a random one."""
+        named = [scope for scope in self._scopes if scope and not is_tier(scope, view)]
         if len(named) == 1:
             return select_group(named[0], view)
-        may_need_a_leader = self._command.exact is None or None in self._groups
+        may_need_a_leader = self._command.exact is None or None in self._scopes
         return choose_leader(view, rng) if may_need_a_leader else view
 
     def _plan(self, view: ClusterView, rng: Random) -> Injection:
@@ -330,13 +337,13 @@ class FaultLifecycle:
         """Records one failure for a series of polls without a target."""
         if not self._has_recorded_no_target:
             self._has_recorded_no_target = True
-            self._next_entry(None).fail(f"no-target: {reason}")
+            self._log_new_attempt(None).fail(f"no-target: {reason}")
 
-    def _next_entry(self, injection: Injection | None) -> LoggedAction:
+    def _log_new_attempt(self, injection: Injection | None) -> LoggedAction:
         """Starts a new injection attempt, with its own id in the history."""
         self._attempts += 1
         self.fault = self._command.fault if self._attempts == 1 else f"{self._command.fault}.{self._attempts}"
-        return self._entry("begin", injection)
+        return self._log_action("begin", injection)
 
     async def _begin(self, injection: Injection, entry: LoggedAction) -> bool:
         """Injects the fault, and undoes it if it has no effect. Returns True if it is now active, or might be."""
@@ -348,7 +355,7 @@ class FaultLifecycle:
         if evidence.effective:
             self._context.effective.add(self._kind.name)
             entry.ok(evidence.details)
-            if self._note_traffic(evidence) == 0 and self._is_random:
+            if self._note_traffic(evidence) == 0 and self._is_random:  # an uncounted fault is not idle
                 self._context.on_idle(self._command)
             return True
         undone = await self._undo(injection)
@@ -386,7 +393,7 @@ class FaultLifecycle:
         if self._injection is None:
             return
         self.is_healing = True
-        self._heal_entry, self._failed_attempt = self._entry("end", self._injection), None
+        self._heal_entry, self._failed_healing = self._log_action("end", self._injection), None
         self._record_healing(await self._end_repeatedly(self._injection))
 
     def report_overdue(self) -> str | None:
@@ -395,14 +402,14 @@ class FaultLifecycle:
         A failed attempt is recorded as if it were the last, so that a server that cannot start counts as crashed."""
         if self._injection is None:
             return None
-        if self._heal_entry is not None and self._failed_attempt is not None:
-            self._record_healing(self._failed_attempt)
+        if self._heal_entry is not None and self._failed_healing is not None:
+            self._record_healing(self._failed_healing)
         where = ", ".join(self.targets) or "the cluster"
         reason = self.heal_error or f"it has not ended on {where}"
         return f"{self.label}: {reason}"
 
     def _record_healing(self, evidence: Evidence) -> None:
-        entry = self._heal_entry or self._entry("end", self._injection)
+        entry = self._heal_entry or self._log_action("end", self._injection)
         self._heal_entry = None
         self._note_traffic(evidence)
         if evidence.effective:
@@ -410,6 +417,7 @@ class FaultLifecycle:
             entry.ok(evidence.details)
             return
         self.heal_error = evidence.reason or "it is still in force"
+        # If control of a node was lost (`_end_once`), the outcome is indeterminate.
         record = entry.info if evidence.details.get("control") else entry.fail
         record(f"not-lifted: {self.heal_error}", evidence.details)
 
@@ -418,7 +426,7 @@ class FaultLifecycle:
         for attempt in range(MAX_HEAL_ATTEMPTS - 1):
             if evidence.effective:
                 break
-            self._failed_attempt = evidence
+            self._failed_healing = evidence
             await self._context.world.sleep(min(HEAL_BACKOFF_S * 2**attempt, MAX_HEAL_BACKOFF_S))
             evidence = await self._end_once(injection)
         return evidence
@@ -426,16 +434,16 @@ class FaultLifecycle:
     async def _end_once(self, injection: Injection) -> Evidence:
         """Makes one attempt to heal the fault. If another fault interrupts the attempt, it is repeated."""
         while True:
-            while self._interruptions:
-                await self._interruptions.pop()
+            while self._healing_postponed_by:
+                await self._healing_postponed_by.pop()
             try:
                 evidence = await injection.end(self.fault, self._context.capabilities)
             except ControlError as error:
                 evidence = Evidence(effective=False, details={"control": str(error)}, reason=str(error))
-            if evidence.effective or not self._interruptions:
+            if evidence.effective or not self._healing_postponed_by:
                 return evidence
 
-    def _entry(self, action: str, injection: Injection | None) -> LoggedAction:
+    def _log_action(self, action: str, injection: Injection | None) -> LoggedAction:
         value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._recorded_variant}
         # Only a variant that targets the leader or its followers is changed by `without_leader`.
         may_target_raft_role = self._variant == EXACT or without_leader(self._variant) != self._variant

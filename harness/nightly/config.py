@@ -147,13 +147,13 @@ def read_config(
     if not tables:
         raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
     cells = _read_canary(file, folder)
-    names: list[str] = []
+    table_names: list[str] = []
     skipped: dict[str, str] = {}
     requirements = Requirements(folder)
     for number, table in enumerate(tables):
         with _errors_at(file, "[[cell]]", number):
-            name, options, cell_settings = _read_table(table, {CANARY, *names})
-            names.append(name)
+            name, options, cell_settings = _read_table(table, {CANARY, *table_names})
+            table_names.append(name)
             may_be_selected = any(name.startswith(prefix) or prefix.startswith(f"{name}/") for prefix in prefixes)
             if prefixes and not may_be_selected:
                 continue
@@ -163,7 +163,7 @@ def read_config(
                 cells += _expand(name, options, cell_settings, folder, settings)
     cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
-        selected = {name for prefix in prefixes for name in _select(file, prefix, cells, names, skipped)}
+        selected = {name for prefix in prefixes for name in _select(file, prefix, cells, table_names, skipped)}
         cells = [cell for cell in cells if cell.canary or cell.name in selected]
     with _errors_at(file):
         check_budget(cells, settings.budget_s)
@@ -216,7 +216,8 @@ def _cell_options(
 
     `what` names the table in errors. It may not have the option `left_out`, but may have the keys in `others`."""
     names = [option.name for option in OPTIONS.values() if option.name != left_out] + [*others]
-    check_names({OPTIONS[name].name if name in OPTIONS else name: None for name in table}, names, what)
+    given_names = [OPTIONS[name].name if name in OPTIONS else name for name in table]  # a stored key becomes its flag
+    check_names(dict.fromkeys(given_names), names, what)
     table = {name: value for name, value in table.items() if name not in others}
     return normalize(table) | {name: table[name] for name in (*MATRIX_OPTIONS, PARAM) if name in table}
 
@@ -235,7 +236,7 @@ def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, di
 
 
 def _expand(name: str, options: Mapping[str, Any], table: CellSettings, folder: Path, settings: Settings) -> list[Cell]:
-    """Returns the cells of one table."""
+    """Returns the cells of one table, which has these run `options`. `settings` are the top-level keys."""
     patterns = [*filter(None, (table.expected, *table.tolerated))]
     if table.experiment is not None:
         options = _inherit(load_file(str(folder.absolute() / table.experiment)), options)
@@ -247,11 +248,9 @@ def _expand(name: str, options: Mapping[str, Any], table: CellSettings, folder: 
         cells = [*expand_cells(name, options, folder, settings.seeds)]
     else:
         cells = [search_cell(name, options, folder, durations.parse_duration(table.explore))]
-    built = {} if server is None else {"server": str(folder / str(server))}
-    cells = [
-        replace(cell, experiment=replace_fields(cell.experiment, **built), expectation=table.expectation, build=build)
-        for cell in cells
-    ]
+    restored_server = {} if server is None else {"server": str(folder / str(server))}
+    cells = [replace(cell, experiment=replace_fields(cell.experiment, **restored_server)) for cell in cells]
+    cells = [replace(cell, expectation=table.expectation, build=build) for cell in cells]
     # Earlier releases accepted any name in the top-level `expected`, so a misspelt one only gets a hint in the summary.
     # Of those patterns, only the ones with "containing" are checked here.
     patterns += [pattern for pattern in settings.expected if split_pattern(pattern)[1] is not None]
@@ -288,7 +287,9 @@ def _read_canary(file: TomlFile, folder: Path) -> list[Cell]:
 
 @contextmanager
 def _errors_at(file: TomlFile, header: str = "", number: int = 0) -> Iterator[None]:
-    """Adds the table and line number to any validation error. Without a header, that is the top level."""
+    """Adds the table and the line to any validation error, as in "is invalid at [[cell]] 2 (line 9): ...".
+
+    `number` counts the tables with this header from 0. An empty header stands for the top level."""
     try:
         yield
         return

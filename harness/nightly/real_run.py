@@ -1,4 +1,7 @@
-"""Executes one run or search on real nodes, as a child process with a timeout."""
+"""Executes one run or search on real nodes, as a child process with a timeout.
+
+The *lag* of a child is how late this process woke up while it waited, which shows whether the machine was overloaded.
+"""
 
 from __future__ import annotations
 
@@ -88,7 +91,8 @@ def execute_real_run(run: PlannedRun) -> RunResult:
         entry, *further = _read_search(run, child, outcomes)
     else:
         entry = _read_entry(run, child)
-    if not (run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing):
+    is_kept = run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing
+    if not is_kept:
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
     entry = msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
@@ -96,6 +100,7 @@ def execute_real_run(run: PlannedRun) -> RunResult:
 
 
 def _arguments(run: PlannedRun) -> list[str]:
+    """Returns the arguments of `raftstorm` for a run. For a search, they start a new one, and are only reported."""
     if run.search is None:
         return ["run", *to_flags(run.experiment)]
     options = _given_options(run, run.search) | {"seed": run.seed}
@@ -104,6 +109,7 @@ def _arguments(run: PlannedRun) -> list[str]:
 
 
 def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
+    """Returns the options that are fixed for all runs of a search. The search chooses the others."""
     given = {*search.given, "cluster", "server"} - {"seed"}
     options = msgspec.to_builtins(run.experiment)
     return {name: value for name, value in options.items() if name in given and value is not None}
@@ -120,7 +126,7 @@ def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
         for outcome in search.record or ():
             journal.append(outcome)
     with store.reductions as reductions:
-        for schedule in (each.of_system("") for each in search.known):
+        for schedule in (each.of_system("") for each in search.known):  # a search's failures name no system
             reductions.append(Reduction(source=CARRIED_OVER, failure=schedule.failure, schedule=schedule))
     flags = {"resume": store.folder, "minutes": f"{search.seconds / 60:.3f}", **explicit_options(options)}
     keep_going = [] if search.record is None else ["--keep-going"]  # a bisection needs only one failure
@@ -151,15 +157,16 @@ def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.O
             if file := min(_search_folder(run).glob("**/run.json"), default=None):
                 file.parent.rename(run.folder)
             return [_read_entry(run, child)]
-        search = msgspec.json.decode(child.last_output, type=dict[str, Any])
+        summary = msgspec.json.decode(child.last_output, type=dict[str, Any])
         if kept := kept_runs(open_search(_search_folder(run)), outcomes):
             return _kept_entries(run, kept, child.lag_ms)
         tonight = SearchTotals()  # the runs of earlier nights say nothing about this version
         for outcome in outcomes:
             tonight.add(outcome)
+        # No run was kept, so the entry is made from a stand-in for a verdict.json.
         reasons = [{"checker": "search", "reason": tonight.inconclusive_reason}]
         verdict = {"verdict": tonight.verdict.value, "checkers": reasons, "anomalies": []}
-        entry = verdict_entry(_with_recorded_version(run, search), verdict)
+        entry = verdict_entry(_with_recorded_version(run, summary), verdict)
         return [msgspec.structs.replace(entry, command=shlex.join(["raftstorm", *_arguments(run)]))]
     except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
         return [error_entry(run, f"the search cannot be read: {error}")]
@@ -227,6 +234,7 @@ def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
 def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0) -> JournalEntry:
     """Creates the entry for a checked run in its directory. Raises StoreError."""
     metadata = RunFolder(run.folder).run()
+    # After a crash loop, `trouble` describes the system's failure, and not an error of the harness.
     error = "" if metadata.get("crash_loop") else plain(metadata.get("trouble") or "", 600)
     return verdict_entry(_with_recorded_version(run, metadata), verdict, lag_ms=lag_ms, error=error)
 

@@ -44,7 +44,7 @@ class Scheduler:
         self._canary_found = False
         self._reproduced: set[str] = set()
         """The cells that have shown the failure that they expect."""
-        self._started: dict[str, bool] = {}
+        self._has_ever_started: dict[str, bool] = {}
         """For each cell with a verdict, whether its system has started in any run."""
         self._seen_failures: set[tuple[str, ...]] = set()
         self._stored_failures: set[tuple[str, ...]] = set()
@@ -63,13 +63,13 @@ class Scheduler:
         simulated = [run for run in pending if run.is_simulated and not run.canary]
         simulated.sort(key=lambda run: (run.number // RUNS_PER_SOURCE, run.experiment.node_source or ""))
 
-        self._drain(deque(run for run in pending if run.canary), reserve_s)
+        self._run_queue(deque(run for run in pending if run.canary), reserve_s)
         half_s = (self._progress.time_left_s() - reserve_s) / 2
-        self._drain(real, reserve_s + (half_s if simulated and isfinite(half_s) else 0.0))
-        self._drain(deque(simulated), reserve_s)
-        self._drain(real, reserve_s)
-        if not self._progress.interrupted():  # after an interruption, the next session retries them
-            for entry in [*self._awaiting_retry.values()]:
+        self._run_queue(real, reserve_s + (half_s if simulated and isfinite(half_s) else 0.0))
+        self._run_queue(deque(simulated), reserve_s)
+        self._run_queue(real, reserve_s)
+        if not self._progress.interrupted():  # after an interruption, the next session repeats these runs
+            for entry in [*self._awaiting_retry.values()]:  # no retry took place, so the first attempt counts
                 self._record(entry)
 
     def _record_build_failures(self, runs: Iterable[PlannedRun]) -> None:
@@ -84,7 +84,7 @@ class Scheduler:
                     entry = msgspec.structs.replace(entry, run=run.relative_folder)
                 self._record(entry)
 
-    def _drain(self, queue: deque[PlannedRun], reserve_s: float) -> None:
+    def _run_queue(self, queue: deque[PlannedRun], reserve_s: float) -> None:
         """Removes runs from `queue` and executes them, until none is left that is needed and fits into the time."""
         while first := self._next_run(queue, reserve_s):  # the last runs of a batch may queue retries
             for run, entry in self._runners.run(self._take(queue, reserve_s), simulated=first.is_simulated):
@@ -92,19 +92,23 @@ class Scheduler:
                 if may_be_chance and run.retry_reason is None:
                     self._awaiting_retry[run_id(entry)] = entry
                     retry = run.retry(f"{entry.outcome}: {entry.reason or entry.failures[0].text}")
-                    queue.insert(0 if entry.build_failed else len(queue), retry)
-                elif entry.run and run.is_simulated and self._is_stored(entry):
+                    if entry.build_failed:  # the retry decides whether the cell's other runs are needed
+                        queue.appendleft(retry)
+                    else:
+                        queue.append(retry)
+                elif entry.run and run.is_simulated and self._has_stored_duplicates(entry):
                     shutil.rmtree(run.folder, ignore_errors=True)  # two workers stored the same failure concurrently
                     self._record(msgspec.structs.replace(entry, run=None))
                 else:
                     self._record(entry)
 
-    def _is_stored(self, entry: JournalEntry) -> bool:
+    def _has_stored_duplicates(self, entry: JournalEntry) -> bool:
         """Returns True if other runs have been kept for all of this entry's failures."""
         is_first_reproduction = entry.expected and entry.cell not in self._reproduced
         return not is_first_reproduction and _failure_keys(entry) <= self._stored_failures
 
     def _take(self, queue: deque[PlannedRun], reserve_s: float) -> Iterator[PlannedRun]:
+        """Removes and yields one run after another, each updated with what the night has found so far."""
         while run := self._next_run(queue, reserve_s):
             queue.remove(run)
             if run.search is not None:
@@ -121,10 +125,10 @@ class Scheduler:
         if self._progress.interrupted():
             return None
         available_s = self._progress.time_left_s() - reserve_s
-        ended = self._reproduced | {cell for cell, started in self._started.items() if not started}
+        ended = self._reproduced | {cell for cell, started in self._has_ever_started.items() if not started}
         for run in queue:
-            is_needed = not self._canary_found if run.canary else run.cell not in ended
-            if is_needed and min_duration_s(run.experiment) <= available_s:
+            is_over = self._canary_found if run.canary else run.cell in ended
+            if not is_over and min_duration_s(run.experiment) <= available_s:
                 return run
         return None
 
@@ -142,7 +146,7 @@ class Scheduler:
             self._canary_found |= entry.outcome is Outcome.INVALID
             return
         if entry.has_verdict:
-            self._started[entry.cell] = self._started.get(entry.cell, False) or not entry.build_failed
+            self._has_ever_started[entry.cell] = self._has_ever_started.get(entry.cell, False) or not entry.build_failed
         if entry.expected:
             self._reproduced.add(entry.cell)
         self._seen_failures |= _failure_keys(entry)

@@ -6,6 +6,9 @@ A simulation is deterministic, so the seeds that failed are *replayed*: if one s
 That they pass is not enough, because any code change can alter what a seed does. *Confirmations* with new seeds then
 supply the missing evidence. A failure on real nodes is shrunk to a *short schedule* instead, which is replayed every
 night, also after the fix.
+
+A *template* is any planned run of a cell, from which further runs are copied. A *clean* run could have shown a failure,
+but did not.
 """
 
 from __future__ import annotations
@@ -84,7 +87,8 @@ def run_session(
         shrink_failures(result, progress)
         run_pairs(result, earlier, planned, runners, progress)
         if any((store.folder / name).exists() for name in (BISECTIONS, PAIRS)):
-            # The build of an older commit may have replaced an image or a file outside its checkout.
+            # The build of an older commit may have replaced an image or a file outside its checkout. So the current
+            # commit is built again, even if the time is up or the user has interrupted.
             _build_cells(planned, replace(progress, budget_s=inf, interrupted=lambda: False))
 
         # Any time that is left goes back to the matrix, and then to confirming fixes.
@@ -137,6 +141,7 @@ def _find_short_schedules(
     for failure in compare_results(result, earlier, settings.expected).failures:
         group = failure.group
         failing = [entry for entry in result.runs if entry.shows(group) and not entry.build_failed]
+        # A simulation repeats exactly, and a replay already has a short schedule.
         is_reproducible = any(each.simulated or each.replays(group) for each in failing)
         if failure.expected or is_reproducible or progress.should_stop():
             continue
@@ -145,7 +150,7 @@ def _find_short_schedules(
             progress.begin(f"shrinking {group.title}")
             run = further_run(templates[entry.cell], store.entries, planned)
             shrunk = find_short_schedule(RunFolder(store.folder / str(entry.run)), group, run, progress)
-            if isinstance(shrunk, str):
+            if isinstance(shrunk, str):  # the reason why there is no short schedule
                 progress.echo(f"{group.title} was not shrunk: {shrunk}")
                 record_shrink_error(store.folder, entry, shrunk)
             else:

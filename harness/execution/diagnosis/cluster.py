@@ -74,8 +74,9 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
 
 async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check], None]) -> bool:
     """Reports each check, and returns True if none has failed."""
-    world, system, passed = RealWorld(0), plan.system, True
-    monitor = Monitor(
+    world, system = RealWorld(0), plan.system  # the seed is fixed
+    passed = True
+    monitor = Monitor(  # its callback discards the statuses, because a diagnosis stores none
         world, system, cluster.nodes, lambda _: None, wall_base_ns=world.wall_base_ns, topology=plan.topology
     )
     nodes = {node.name: node for node in cluster.nodes}
@@ -88,7 +89,7 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
             diagnosis.capabilities = capabilities
             async for check in diagnosis.run():
                 report(check)
-                if check.ok is False:
+                if check.ok is False:  # None means that it was skipped
                     passed = False
         for problem in system.take_program_problems() if isinstance(system, RunsClientProgram) else ():
             report(Check("protocol", False, problem, "see `raftstorm docs client-programs`"))
@@ -100,7 +101,9 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
 
 
 def _variants_to_try(kinds: Iterable[FaultKind]) -> Iterator[tuple[FaultKind, str, str]]:
-    """Yields a variant for each kind and role: the first that hits a single node or link, if there is one."""
+    """Yields each kind and role with one variant: the first that hits a single node or link, or else the first.
+
+    The role is empty for the variants that name none."""
     for kind in filterfalse(is_triggered, kinds):  # a trigger only performs other kinds of fault, which are tried
         for role, variants in groupby(kind.variants, key=lambda name: name.partition(IN_ROLE)[2]):
             yield kind, role, min(variants, key=lambda name: not has_single_target(name))
@@ -147,7 +150,7 @@ class _Diagnosis:
         item = f"{kind.name} fault on {role}" if role else f"{kind.name} fault"
         if self.unhealthy:
             return Check(item, None, f"not tried, because {self.unhealthy}")
-        ok, found = await self._try_fault(kind, variant)
+        ok, found = await self._try_fault(kind, variant)  # `ok` is None without a target, and stays so below
         recovered = await self._wait_recovered()
         if not recovered:
             found += f"; the cluster did not recover: {self.unhealthy}"
@@ -164,7 +167,9 @@ class _Diagnosis:
                 yield Check(f"{name} fault", None, "not tried, because the image was not here yet: run doctor again")
 
     async def _wait_recovered(self) -> bool:
-        """Waits for a healthy cluster. It watches for exits, because a fault may make a server exit by design."""
+        """Waits for a healthy cluster, updates `unhealthy`, and returns whether the cluster has recovered.
+
+        Meanwhile the watcher restarts the servers that a fault has made exit by design."""
 
         async def ignore(crash: object) -> None:
             """The cluster then stays unhealthy, which the caller reports."""
@@ -246,23 +251,25 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     """Removes the leader, waits for the next one, and heals the fault. Raises RaftstormError.
 
     Isolation is preferred to a kill, whose closed connections let some systems react before their timeout."""
-    old = view.leader
-    followers = [name for name in view.members_only().replicas if name not in (old, *view.leaders)]
-    if old is None or not followers or not (capabilities.network or capabilities.processes):
+    leader = view.leader
+    followers = [name for name in view.members_only().replicas if name not in (leader, *view.leaders)]
+    if leader is None or not followers or not (capabilities.network or capabilities.processes):
         return Check(FAILOVER, None, "not measured: it takes a leader, a follower, and partition or kill faults")
     if monitor.leadership.several_leaders:
         return Check(FAILOVER, None, "not measured: without groups, its successor could be any of the other leaders")
-    fault: Injection = PARTITION.from_schedule({"groups": [[old]]}, view) if capabilities.network else Kill((old,))
+    fault: Injection = (
+        PARTITION.from_schedule({"groups": [[leader]]}, view) if capabilities.network else Kill((leader,))
+    )
     action = "isolated" if capabilities.network else "killed"
     began_ns = world.now()
     try:
         begun = await fault.begin(FAILOVER, capabilities)
         if not begun.effective:
-            return Check(FAILOVER, None, f"not measured: {old} could not be {action}: {begun.reason}")
+            return Check(FAILOVER, None, f"not measured: {leader} could not be {action}: {begun.reason}")
         deadline_ns = began_ns + FAILOVER_TIMEOUT_S * 1e9
         while not _has_successor(monitor, view, followers):
             if world.now() >= deadline_ns:
-                found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {old} was {action}"
+                found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
                 return Check(FAILOVER, None, found)
             monitor.poll_faster(1.0)
             await world.sleep(FAST_INTERVAL_S)
@@ -272,7 +279,7 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     interval_s, limit_s = recommend_pace(seconds)
     advice = f"use --nemesis-interval {interval_s} --time-limit {limit_s}"
     where = f" in group {view.group}" if view.group else ""
-    return Check(FAILOVER, True, f"{seconds:.1f} s{where} after {old} was {action}; {advice}")
+    return Check(FAILOVER, True, f"{seconds:.1f} s{where} after {leader} was {action}; {advice}")
 
 
 def recommend_pace(failover_s: float) -> tuple[int, int]:

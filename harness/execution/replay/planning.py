@@ -59,7 +59,9 @@ class _SimulationRecord(msgspec.Struct):
 
 
 def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) -> tuple[Plan, str]:
-    """Builds the plan for a replay, with the recorded options as defaults. Raises BadInput, CannotRun or StoreError."""
+    """Returns the plan for a replay, with the recorded options as defaults, and a possibly empty notice about it.
+
+    `scratch` is a directory for its schedule file. Raises BadInput, CannotRun or StoreError."""
     run = folder.run()
     metadata, experiment = parse_metadata(run), parse_options(run)
     if not metadata.options:
@@ -75,7 +77,7 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
         script = None if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
         options["steered"] = _is_interactive(run)
         commands = _commands(simulation, metadata, options["steered"])
-        if "time-limit" in overrides:
+        if "time-limit" in overrides:  # the user's limit replaces the recorded stop
             commands = tuple(command for command in commands if command.words != _STOP)
     else:
         # The run cannot be repeated exactly, so its faults become a schedule.
@@ -119,7 +121,7 @@ def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
     commit, recorded = str(mapping(run.get("tested")).get("commit")), mapping(run.get("options"))
     for name in ("node-source", "compose", "system", "server"):
         path = split(str(overrides.get(name, NONE)))[0]
-        is_file = path != NONE and (name != "system" or path.endswith(".py"))
+        is_file = path.endswith(".py") if name == "system" else path != NONE  # a system may also be given by name
         if is_file and not Path(path).exists() and recorded.get(name) and is_commit_id(commit):
             raise BadInput(
                 f"--{name} {path} does not exist here. An artifact holds no code: unpack it in your repository, run "
@@ -134,7 +136,8 @@ def _prepare(
     steered = options.get("steered", False)
     plan, notice = prepare_plan({**options, "steered": False})
     # The recorded schedule was loaded from a temporary file, so the new run refers to its own copy instead.
-    schedule = overrides.get("schedule", plan.experiment.schedule and SCHEDULE)
+    own_copy = plan.experiment.schedule and SCHEDULE  # None for a run without a schedule
+    schedule = overrides.get("schedule", own_copy)
     experiment = msgspec.structs.replace(plan.experiment, steered=steered, schedule=schedule)
     return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
 
@@ -168,17 +171,21 @@ def _commands(simulation: _SimulationRecord, metadata: RunMetadata, steered: boo
     """Returns the interactive commands recorded in a simulated run, including the one that ended it."""
     if not steered:
         if simulation.killed_at_ns is not None:
-            return (RecordedCommand(0, simulation.killed_at_ns, _STOP),)
+            return (_stop_at(simulation.killed_at_ns),)
         main = metadata.phase("main")
         if metadata.interrupted is None or main is None:
             return ()
         earliest_s = metadata.interrupted.seconds - 0.0005  # it was rounded to milliseconds
-        return (RecordedCommand(0, main.begin + round(earliest_s * NS), _STOP),)
+        return (_stop_at(main.begin + round(earliest_s * NS)),)
     if any(command.words == _STOP for command in simulation.commands):
         return simulation.commands
     # The session was killed, or a violation ended it. Without a stop, a fixed node would run for a virtual day.
     end_ns = simulation.killed_at_ns or round((metadata.run_seconds or 0) * NS)
-    return (*simulation.commands, RecordedCommand(0, end_ns + _RECOVERY_NS, _STOP))
+    return (*simulation.commands, _stop_at(end_ns + _RECOVERY_NS))
+
+
+def _stop_at(at_ns: int) -> RecordedCommand:
+    return RecordedCommand(event=0, at_ns=at_ns, words=_STOP)
 
 
 def _stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:
@@ -197,7 +204,7 @@ def _recorded_timeline(
     length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
     stored = Script() if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
     had_only_scripted_faults = not _is_interactive(run) and not metadata.manual_faults
-    if experiment.schedule is not None and had_only_scripted_faults:
+    if experiment.schedule is not None and had_only_scripted_faults:  # otherwise only the history has all faults
         if stored.has_conditions:
             return _as_far_as_played(stored, history, length_s)
         return stored, length_s

@@ -2,7 +2,9 @@
 
     state    what the cluster is in, and on which node the moment is awaited
     moment   at once, or when that node reaches a crash point, logs a line or changes its role (items.py lists them)
-    strike   an action, and whom it hits
+    strike   an action, and its *victim*: the watched node, the leader, the others, or all
+
+A state is what an episode brings about. A *situation* is what an earlier run was going through when it saw a moment.
 
 Every episode belongs to a *family*, and the families share a search's time equally (planner.py). A *simple* composition
 crashes or stops the watched node, in a state in which the moment has been seen. Those are spread over several families,
@@ -74,7 +76,7 @@ class State(NamedTuple):
     """A moment can occur in this state if it has been seen in one of these."""
     setup: Callable[[RunContext], Setup]
     phase: str = ""
-    """Names the family of the simple crash points in this state. Without it, no composition is simple."""
+    """Ends the name of the family of this state's simple crash points. If it is empty, no composition is simple."""
     needs_leader: bool = False
     role: str = ""
     """The role that the state is about, unless it is about the replicas."""
@@ -178,7 +180,7 @@ AT_ONCE_KINDS: Final = {
     "terminate": "terminate",
 }
 """The kind of fault behind each action that needs no trigger. A calibration fails over in this order."""
-ANY_WRITE: Final = Moment(f"{POINT}write *", CrashPoint("write", "*"), frozenset({STEADY}), 0)
+ANY_WRITE: Final = Moment(f"{POINT}write *", CrashPoint("write", "*"), frozenset({STEADY}), occurrences=0)
 """Whatever a server's files are called, most of its writes store a request."""
 ROLE_CHANGES: Final = {"elected": "is elected", "step-down": "steps down"}
 AT_ONCE: Final = "coincidence of two faults"
@@ -206,6 +208,7 @@ class Composition(NamedTuple):
 
     @property
     def choices(self) -> tuple[str, ...]:
+        """Identifies the composition to the planner, by its state, moment, action and victim."""
         state, moment = f"{self.state.subject} {self.state.clause}".strip(), self.moment
         return state, moment.event if moment else "at once", self.action, self.victim
 
@@ -257,6 +260,7 @@ class Composition(NamedTuple):
 
     @property
     def name(self) -> str:
+        """Words such as "pause the leader", or "kill a node when it is elected during an election"."""
         state, verb = self.state, _action(self.action).verb
         victims = VICTIMS | ({ALL: f"all nodes of {self.replicas}"} if self.replicas else {})
         if self.moment is None:
@@ -293,7 +297,7 @@ class Composition(NamedTuple):
     def _strike_once(self, context: RunContext) -> list[Step]:
         before, after = self.state.setup(context)
         if self.moment is None:
-            fault, until = self._fault(context), self._until(context)
+            fault, until = self._fault_at_once(context), self._until(context)
             # If the state is about an absent node, that node returns before the strike. Otherwise the strike is first.
             steps = [*after, fault, *until] if self.state.watched == ABSENT else [fault, *after, *until]
         else:
@@ -315,8 +319,9 @@ class Composition(NamedTuple):
         return f"{self.action} when a node {_predicate(self.moment)}", f"any strike when a node {_predicate(general)}"
 
     def _with_load(self, steps: Steps, context: RunContext) -> Steps:
-        """Changes the load around the strike, as the run's background asks."""
+        """Returns the steps with a change of load around them, if the run's `Background` calls for one."""
         background = context.background
+        # If the state has no election, start-up or catch-up, it takes requests to bring a moment about.
         needs_requests = self.moment is not None and {*self.state.situations} <= {STEADY, OUTAGE}
         if background.is_idle:
             quiet = Load(TRICKLE_RATE if needs_requests else 0)
@@ -326,7 +331,7 @@ class Composition(NamedTuple):
             return [Load(background.full_rate), *steps, Load(background.rate)]
         return steps
 
-    def _fault(self, context: RunContext) -> Fault:
+    def _fault_at_once(self, context: RunContext) -> Fault:
         kind = AT_ONCE_KINDS[self.action]
         if kind != ISOLATE_LEADER.kind:
             return Fault(kind, FOLLOWERS if self.victim == OTHERS else self.victim)
@@ -346,8 +351,8 @@ class Composition(NamedTuple):
                 keys["skip"] = context.rng.randint(0, MAX_SKIPPED)
         elif moment.point is not None:
             event, keys["points"] = POINT.strip(), [str(moment.point)]
-            is_only_chance = moment.replaces_a_file or moment.completes_a_rename
-            if moment.point.unsynced and not is_only_chance:
+            may_not_recur = moment.replaces_a_file or moment.completes_a_rename
+            if moment.point.unsynced and not may_not_recur:
                 # The later the sync, the more may depend on the unsynced change.
                 keys["skip"] = context.rng.randint(0, MAX_SKIPPED)
         elif context.rng.random() < 0.5:  # a log line or a change of role; see DELAY_S
@@ -373,7 +378,7 @@ def _predicate(moment: Moment) -> str:
 
 def _applies(action: str, victim: str, moment: Moment, state: State) -> bool:
     """Returns whether a strike at this moment tests something that no other composition does."""
-    if victim == state.watched:  # that is the node itself
+    if victim == state.watched:  # the victim NODE already stands for the watched node
         return False
     if moment.point is None:
         return action not in CALL_ACTIONS

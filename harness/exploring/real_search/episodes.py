@@ -3,6 +3,8 @@
 A row is one experiment: what to do to whom, and when it is over. It is used if the search may inject all of its faults.
 Each row belongs to a *family* of similar ones. The families share the time equally, so a new row takes time only from
 its own family.
+
+To *hold* a connection is to delay its packets until the fault is healed. A *strike* is one step of a trigger.
 """
 
 from __future__ import annotations
@@ -52,7 +54,7 @@ class Background(NamedTuple):
     max_rate: float = inf
     """The load is limited to this, except where an episode needs more."""
     is_idle: bool = False
-    """The load pauses around each composed strike."""
+    """The load pauses around each strike of compositions.py."""
     has_latency: bool = False
     """On slow links, a fault can fall between a request and its reply."""
     full_rate: float = 0.0
@@ -234,8 +236,9 @@ def _lag_then_lead(kind: str, context: RunContext) -> Steps:
     The first majority makes it catch up. In the second, it has the longest log, so it leads and serves its state."""
     victim, *others = context.rng.sample(context.replicas, len(context.replicas))
     away, timing = outage(kind, victim), context.timing
-    first, second = isolate(*others[::2]), isolate(*others[1::2])
-    return [away, *context.missed_writes(), Heal(away), first, timing.served, second, Heal(first), timing.fell_behind]
+    cut_one_half, cut_other_half = isolate(*others[::2]), isolate(*others[1::2])
+    lag: Steps = [away, *context.missed_writes(), Heal(away)]
+    return [*lag, cut_one_half, timing.served, cut_other_half, Heal(cut_one_half), timing.fell_behind]
 
 
 def _interrupted_recovery(context: RunContext) -> Steps:
@@ -329,11 +332,13 @@ TABLE: Final = (
 
 
 def single_fault(kind: str, context: RunContext, role: str | None = None) -> Steps:
-    """Returns the steps for a random variant of a kind of fault, within `role` if that is given."""
+    """Returns the steps for a random variant of a kind of fault: the fault, and then its duration.
+
+    A `role` limits the variants to those for that role, and an empty one to those that name no role."""
     variants = context.space.kinds[kind].variants
     names = [name for name in variants if role is None or name.partition(IN_ROLE)[2] == role]
-    nodes = list(context.space.roles.values()).count(role) if role else len(context.replicas)
-    names = [name for name in names if variants[name].min_nodes <= nodes] or names
+    node_count = list(context.space.roles.values()).count(role) if role else len(context.replicas)
+    names = [name for name in names if variants[name].min_nodes <= node_count] or names
     [name] = context.rng.choices(names, [variants[each].weight for each in names])
     variant, seconds = variants[name], context.timing.outage_s
     if variant.brief:

@@ -4,7 +4,8 @@ A *family* is a set of similar episodes, and an *entry* is a row or a compositio
 *choices* identify its entry, such as by the state, the moment, the action and the victim of a composition.
 
 An experiment from which a system recovers slowly therefore becomes rare, and needs no weight of its own. Once all of
-a family has been played, its time counts double, then triple, so a long search moves on to what it has not tried.
+a family has been played, that is a *round*. Its time then counts double, and after the next round triple, so a long
+search moves on to what it has not tried.
 
 Within a family, the least tried episode is next, and of those the one with the most untried pairs of choices. Only the
 first episodes of an application have a fixed order, which their *stage* gives (connections.py).
@@ -69,11 +70,11 @@ class Planner:
                 self._families[entry.family][entry.choices] = entry
         self._order = context.rng.sample([*self._families], len(self._families))
         """This order decides between families that are tied."""
-        self._tries: Counter[Choices] = Counter()
+        self._all_plays: Counter[Choices] = Counter()
         self._pairs: defaultdict[str, set[Choices]] = defaultdict(set)
         """The pairs of choices that each family has tried."""
-        self._rounds: Counter[Choices] = Counter()
-        """How often each entry has been played recently, with the same background as in this run."""
+        self._recent_plays: Counter[Choices] = Counter()
+        """How often each entry has been played recently, with the same `Background` as this run."""
         self._spent_s: defaultdict[str, float] = defaultdict(float)
         """The recent time of each family."""
         self._lengths_s: defaultdict[str, list[float]] = defaultdict(list)
@@ -89,7 +90,7 @@ class Planner:
                 if age < RECENT_RUNS:
                     self._spent_s[played.family] += played.seconds
                     if run.reach.background == self._context.background.name:
-                        self._rounds[choices] += 1
+                        self._recent_plays[choices] += 1
                     if run.changed == changed:
                         self._lengths_s[played.name].append(played.seconds)
 
@@ -101,14 +102,14 @@ class Planner:
         return self._next_episode(inf) is not None
 
     def _count_try(self, family: str, choices: Choices) -> None:
-        self._tries[choices] += 1
+        self._all_plays[choices] += 1
         self._pairs[family].update(combinations(choices, 2))
 
     def count(self, episode: Episode) -> None:
         """Counts an episode that is planned, in this run or in one that has not finished."""
         self._spent_s[episode.family] += self._expected_s(episode)
         self._count_try(episode.family, episode.choices)
-        self._rounds[episode.choices] += 1
+        self._recent_plays[episode.choices] += 1
         self._used_kinds.update(fault.kind for fault in episode.faults)
 
     def plan(self, length_s: float, limit_s: float) -> list[Episode]:
@@ -122,8 +123,8 @@ class Planner:
         if not self._context.is_application:
             # A restart wipes out a wrong state in a server's memory, which needs time to show.
             episodes.sort(key=self._restarts_servers)
-        for position, staged in enumerate(self._staged_episodes()):  # they alternate with the other episodes
-            episodes.insert(2 * position, staged)
+        for position, required in enumerate(self._episodes_for_every_node()):  # they alternate with the other episodes
+            episodes.insert(2 * position, required)
         # Each episode but the first begins with the user's interval.
         return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
 
@@ -146,11 +147,11 @@ class Planner:
         return min(map(self._stage, self._families[family].values()))
 
     def _stage(self, entry: Entry) -> int:
-        return entry.stage if isinstance(entry, Row) and not self._tries[entry.choices] else LAST_STAGE
+        return entry.stage if isinstance(entry, Row) and not self._all_plays[entry.choices] else LAST_STAGE
 
     def _charged_s(self, family: str) -> float:
-        """Returns a family's time, multiplied by one more than the number of times that all its entries were played."""
-        rounds = min(self._rounds[choices] for choices in self._families[family])
+        """Returns a family's recent time, multiplied by one more than the number of its recent rounds."""
+        rounds = min(self._recent_plays[choices] for choices in self._families[family])
         return self._spent_s[family] * (1 + rounds)
 
     def _rank(self, entry: Entry, choices: Choices) -> _Rank:
@@ -158,19 +159,21 @@ class Planner:
         new_pairs = sum(pair not in tried for pair in combinations(choices, 2))
         is_new_kind = isinstance(entry, Row) and not self._used_kinds.issuperset(entry.kinds(self._context))
         return _Rank(
-            self._stage(entry), self._tries[choices], minus_new_pairs=-new_pairs, has_no_new_kind=not is_new_kind
+            self._stage(entry), self._all_plays[choices], minus_new_pairs=-new_pairs, has_no_new_kind=not is_new_kind
         )
 
     def _expected_s(self, episode: Episode) -> float:
+        """Returns an episode's median length so far, or else its pauses plus one outage for each condition."""
         waits = max(1, sum(isinstance(step, Condition) for step in episode.steps))
         guess_s = sum(step for step in episode.steps if isinstance(step, float)) + waits * self._context.timing.outage_s
         return max(MIN_EPISODE_S, median(self._lengths_s[episode.name] or [guess_s]))
 
     def _restarts_servers(self, episode: Episode) -> bool:
+        """Returns True if an episode has a crash, or a trigger (a fault with `actions`), which may cause one."""
         kinds = self._context.space.kinds
         return any(fault.actions or effects_of_kind(kinds[fault.kind]) & CRASHES for fault in episode.faults)
 
-    def _staged_episodes(self) -> list[Episode]:
+    def _episodes_for_every_node(self) -> list[Episode]:
         """Returns the faults that must visit every node in each run, such as upgrades."""
         space = self._context.space
         nodes = len(self._context.replicas) + len(space.plan.topology.supporting_nodes)

@@ -6,7 +6,8 @@
 - the episodes that were played and their durations, by which planner.py shares out the time;
 - the events that occurred (log_events.py), counted by *situation*, from which items.py lists what to wait for.
 
-A situation is what the cluster was going through when an event occurred, such as an election.
+A situation is what the cluster was going through when an event occurred, such as an election. A `Gap` is used
+here for any period of time.
 """
 
 from __future__ import annotations
@@ -157,7 +158,7 @@ def measure(
     service, elections = _Service(run, main), _elections(run, main)
     triggers = [fault for fault in run.faults if STEPS in fault.details]
     faults = [fault for fault in run.faults if fault.effective and STEPS not in fault.details]
-    calm_ns = _calm_latencies_ns(service, faults, main)
+    fault_free_latencies_ns = _fault_free_latencies_ns(service, faults, main)
     timed_events = [*_crash_point_events(folder, main), *_log_events(run, main)]
     events = _count_events(timed_events, faults, elections, service)
     failovers_s = _undisturbed_failovers_s(failovers)
@@ -168,9 +169,9 @@ def measure(
         elections=len(elections),
         followers=_followers(run),
         writes=len(service.writes),
-        writes_during_faults=len(service.writes) - len(calm_ns),
+        writes_during_faults=len(service.writes) - len(fault_free_latencies_ns),
         served_per_s=service.served_per_s,
-        latency_s=_seconds(calm_ns[len(calm_ns) * 3 // 4]) if calm_ns else None,
+        latency_s=_upper_quartile_s(fault_free_latencies_ns),
         failovers_s=tuple(round(each, 3) for each in failovers_s.values()),
         unanswered_s=_leader_outages_s([fault for fault in faults if fault.id not in failovers_s], main),
         episodes=tuple(_played(script, episodes, run.faults, main)),
@@ -234,10 +235,14 @@ def _event_roles(timed_events: Iterable[_TimedEvent], roles: Mapping[str, str]) 
     return {event: tuple(sorted(names)) for event, names in roles_by_event.items()}
 
 
-def _calm_latencies_ns(service: _Service, faults: Sequence[Fault], main: Gap) -> list[int]:
+def _fault_free_latencies_ns(service: _Service, faults: Sequence[Fault], main: Gap) -> list[int]:
     """Returns the latencies of the writes that were acknowledged while no fault was active, shortest first."""
     active = [Gap(*fault.surely_ns(main.end)) for fault in faults]
     return sorted(op.done_ns - op.invoke.time for op in service.writes if not _within(op.done_ns, active))
+
+
+def _upper_quartile_s(sorted_ns: Sequence[int]) -> float | None:
+    return _seconds(sorted_ns[len(sorted_ns) * 3 // 4]) if sorted_ns else None
 
 
 def _undisturbed_failovers_s(failovers: Sequence[Failover]) -> dict[str, float]:
@@ -252,7 +257,7 @@ class _Service:
         self.main = main
         completed = [op for op in run.operations if _within(op.done_ns, [main])]
         served_writes = [op for op in completed if is_served(op) and is_write(op)]
-        self.writes = [op for op in served_writes if op.outcome is EventType.OK]
+        self.writes = [op for op in served_writes if op.outcome is EventType.OK]  # a rejected one is also served
         times_ns = [main.begin, *sorted(op.done_ns for op in served_writes), main.end]
         gaps = [Gap(*each) for each in pairwise(times_ns)]
         limit_ns = stall_limit_ns([gap.length for gap in gaps])
@@ -294,11 +299,12 @@ def _played(script: Script, planned: Sequence[Episode], faults: Sequence[Fault],
     """Yields the episodes that began. Each lasted until the next began, or the main phase ended."""
     planned_by_name = {episode.name: episode for episode in planned}
     requested_ns = {fault.id: fault.requested_ns for fault in faults}
+    # The retries of the fault f3 have the ids f3.2, f3.3 and so on. An idle fault has met no traffic.
     effective_ids = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
     scripted = _scripted_episodes(script)
     starts_ns = [requested_ns[each.fault_ids[0]] for each in scripted if each.fault_ids[0] in requested_ns]
     durations_ns = [max(0, end_ns - begin_ns) for begin_ns, end_ns in pairwise([*starts_ns, main.end])]
-    for (name, fault_ids), duration_ns in zip(scripted, durations_ns, strict=False):
+    for (name, fault_ids), duration_ns in zip(scripted, durations_ns, strict=False):  # the last may not have begun
         episode, is_complete = planned_by_name[name], effective_ids.issuperset(fault_ids)
         labels = labels_of(episode, to_blame=True)
         yield Played(episode.family, name, _seconds(duration_ns), is_complete, episode.choices, labels)
@@ -463,8 +469,8 @@ def _situation_of(timed: _TimedEvent, periods: Sequence[_Period], outages: Seque
     ongoing = [each for each in outages if each.includes(time_ns)]
     if not event.startswith(LOG) or not ongoing:
         return situation
-    # This line was logged during an outage. As STEADY, a trigger would wait for it in a healthy cluster, and as
-    # CATCH_UP, on the node that returns. If it does not occur there, it belongs to the outage itself.
+    # This line was logged during an outage. If it counted as STEADY, a trigger would wait for it in a healthy cluster.
+    # If it counted as CATCH_UP, a trigger would wait on the returning node, which is in vain if another node logged it.
     was_away = any(each.concerns(node) for each in ongoing)
     if situation == STEADY or (situation == CATCH_UP and not was_away):
         return OUTAGE

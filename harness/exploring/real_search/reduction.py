@@ -112,22 +112,23 @@ class Reducer:
 
     def _time_limit_s(self, new_symptoms: int, round_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now."""
-        left_s, shortest_s, usual_s = self._left_s(), MIN_ROUNDS * round_s, USUAL_ROUNDS * round_s
+        left_s = self._left_for_reductions_s()
+        shortest_s, usual_s = MIN_ROUNDS * round_s, USUAL_ROUNDS * round_s
         session_has_limit = isfinite(self.progress.budget_s)
         if left_s < (shortest_s if session_has_limit else usual_s):
             return None
         # New symptoms share the time, so that one that does not recur cannot use it all.
         shares = min(max(new_symptoms, 1), MAX_SHARES)
         seconds = max(left_s / shares, shortest_s)
-        # Until the session nears its end, half of the time is saved for the failures that are still to be found.
+        # Until the session nears its end, half of `left_s` is saved for the failures that are still to be found. Only
+        # a new symptom may use that half, and only in order to get the usual length.
         if session_has_limit and self.progress.time_left_s() > left_s + LONGEST_RUN_S:
             if not new_symptoms and left_s < 2 * usual_s:
                 return None
             seconds = min(seconds, max(left_s / 2, usual_s))
         return min(seconds, left_s, MAX_REDUCTION_S)
 
-    def _left_s(self) -> float:
-        """Returns the time that is left for reductions."""
+    def _left_for_reductions_s(self) -> float:
         progress = self.progress
         if isfinite(progress.budget_s):
             return min(SHARE * progress.budget_s - self._spent_s, progress.time_left_s())
@@ -237,7 +238,7 @@ class Reducer:
         recording = read_recording(folder, plan, failure, _anomaly_positions(occurrence, folder))
         return replace(
             recording,
-            settings=(),
+            settings=(),  # so that the shrinker removes none
             needs_faults=self._needs_faults(occurrence),
             final_restart=FINAL_RESTART in occurrence.after,
             harsher_crashes=self._harsher_crashes(occurrence, recording),
@@ -271,9 +272,9 @@ class Reducer:
 def _anomaly_positions(occurrence: Occurrence, folder: RunFolder) -> list[int]:
     """Returns the positions of an occurrence's anomalies in the verdict of its run."""
     verdict = decode_verdict(folder.verdict())
-    return [
+    return [  # run.json would only supply the system's name, which the failures of a search leave empty
         position
-        for position, symptom in signatures({}, verdict).items()
+        for position, symptom in signatures(run={}, verdict=verdict).items()
         if msgspec.structs.replace(symptom, system="") == occurrence.group.primary
         and triggers.circumstances_of(verdict.anomalies[position]) == occurrence.after
     ]
@@ -300,7 +301,9 @@ def _symptom_shares(shrunk: Shrunk, trigger: str) -> dict[Failure, float]:
 
 
 def _labels_to_avoid(source: Occurrence, episode_names: Sequence[str]) -> Mapping[str, int]:
-    """Returns the labels of a schedule's episodes, as the run that was reduced has recorded them (avoidance.py)."""
+    """Returns the labels (avoidance.py) of the first of these episodes that the run of `source` has played.
+
+    If it played none of them, these are the labels of its suspect episode. A schedule without episodes has none."""
     played = source.outcome.reach.episodes if source.outcome.reach else ()
     for episode in played:
         if episode.name in episode_names:

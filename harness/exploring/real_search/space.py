@@ -134,7 +134,7 @@ class SearchSpace:
         kind = self.kinds.get(fault.kind)
         if kind is None:
             return False
-        if fault.details is None:
+        if fault.details is None:  # it is given by the name of a variant
             return fault.variant in kind.variants
         if Effect.IMPAIRS_DISK in effects_of_kind(kind) and not self.plan.faulty_disks:
             return False
@@ -156,7 +156,7 @@ class SearchSpace:
 def _accepts(kind: FaultKind, details: Mapping[str, Any], nodes: Sequence[str]) -> bool:
     """Returns whether a kind of fault understands these details, in a cluster of these nodes."""
     try:
-        check_command(Begin("it", kind.name, exact=details), {kind.name: kind}, nodes)
+        check_command(Begin("it", kind.name, exact=details), {kind.name: kind}, nodes)  # any fault id will do
     except BadInput:
         return False
     return True
@@ -203,7 +203,7 @@ def _check_options(options: Mapping[str, Any]) -> None:
         if key in options:
             raise BadInput(f"A search cannot use the option {OPTIONS[key].name!r}, because {reason}.")
     for pattern in options.get("expected", ()):
-        if split_pattern(pattern)[1] == "":
+        if split_pattern(pattern)[1] == "":  # that part is None for a pattern without "containing"
             raise BadInput(f"{pattern!r} lacks the text after 'containing'.")
 
 
@@ -216,7 +216,7 @@ def _choose_backend(options: Mapping[str, Any]) -> tuple[Plan, str]:
 
 
 def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:
-    """Returns the built-in actions that the pool allows, and those of the system's own faults that can take a node."""
+    """Returns `SearchSpace.actions`: the built-in ones that the pool allows, and own faults that can target a node."""
     actions: dict[str, str] = {}
     for action, (needs, effect) in ACTIONS.items():
         for name, kind in kinds.items():
@@ -277,7 +277,8 @@ def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]
 
 
 def _safe_values(parameter: Parameter) -> list[Any]:
-    """Returns the safe values other than the default. If the default is listed first, it stays first, because most
-    runs use the first value."""
+    """Returns the safe values other than the default.
+
+    If the default is listed before them, it is kept in that place, because most runs use the first value."""
     others = [value for value in parameter.safe if value != parameter.default]
     return [parameter.default, *others] if others and parameter.safe[0] == parameter.default else others

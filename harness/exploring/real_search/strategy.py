@@ -2,6 +2,7 @@
 
 A run has few workloads, so that each gets enough of the load. planner.py chooses its episodes. The options chosen for a
 run are its *choices*. A *calibration* is a first run that only measures how long a failover takes (timing.py).
+A run's *background* is the load and the latency under which all its episodes take place (episodes.py).
 """
 
 from __future__ import annotations
@@ -132,7 +133,7 @@ class RealStrategy:
         def trials() -> Iterator[RealTrial]:
             nonlocal paused_for_reduction
             while not should_stop():
-                paused_for_reduction = self._due() is not None
+                paused_for_reduction = self._due_reduction() is not None
                 if paused_for_reduction or not self._has_time():
                     return
                 if (run := next(remaining, None)) is None:
@@ -146,7 +147,7 @@ class RealStrategy:
                 yield trial, outcome
             if should_stop() or self._reducer is None:
                 return
-            if due := self._due():
+            if due := self._due_reduction():
                 numbers = (number for number, _ in remaining)
                 for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), numbers):
                     self._outcomes.append(outcome)
@@ -154,7 +155,7 @@ class RealStrategy:
             elif not paused_for_reduction:  # the runs have ended for lack of time or of seeds
                 return
 
-    def _due(self) -> Due | None:
+    def _due_reduction(self) -> Due | None:
         return self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
 
     def _has_time(self) -> bool:
@@ -172,10 +173,10 @@ class RealStrategy:
     def trial(self, number: int, seed: int) -> RealTrial:
         """Plans a run. Until the cluster's failover has been measured, that is a calibration."""
         rng, runs = stream(seed, "search"), observed(self._outcomes)
-        choices = self._corrected_services() | {"param": self._settings(number, rng)}
+        choices = self._corrected_services() | {"param": self._server_settings(number, rng)}
         changed = setting_names(choices["param"])
         timing = estimate_timing(runs, changed)
-        choices |= self._unless_given(self._load(number, timing, rng))
+        choices |= self._unless_given(self._load_and_limits(number, timing, rng))
         context = RunContext(self._space, timing, self._replicas(choices), rng)
         calibration_wait_s = calibration_s(runs)  # None once the search is calibrated
         failover_wait_s = None if context.is_application else calibration_wait_s  # an application has no failover
@@ -183,7 +184,7 @@ class RealStrategy:
             context = self._with_background(context, number, choices)  # this also updates `choices`
         context, planner = self._create_planner(context, number, changed, may_avoid=not calibration_wait_s)
         episodes = _calibration(context, failover_wait_s) if failover_wait_s else []
-        if failover_wait_s and episodes:
+        if failover_wait_s and episodes:  # there are none if the search may not cause a failover
             choices["time-limit"] = limit_s = failover_wait_s + 10.0
             choices |= self._unless_given({"final-restart": False})
         else:
@@ -225,7 +226,7 @@ class RealStrategy:
     def _with_background(self, context: RunContext, number: int, choices: dict[str, Any]) -> RunContext:
         """Gives a run its background, as far as the user's options allow, and adapts its `choices` to that."""
         background, timing = BACKGROUNDS[number % len(BACKGROUNDS)], context.timing
-        if context.is_application or not context.allows(Episode("", "", [context.latency])):
+        if context.is_application or not context.allows(Episode(family="", name="", steps=[context.latency])):
             background = background._replace(has_latency=False)
         if "rate" not in choices:  # the user has set the rate, so only the latency may vary
             background = Background(has_latency=background.has_latency)
@@ -233,7 +234,9 @@ class RealStrategy:
         if background.is_limited:
             choices["rate"] = background.rate
         if background.has_latency:  # a client that gives up early does not see what becomes of its request
-            choices |= self._unless_given({"call-timeout": round(max(TIMEOUT_FACTORS) * _timeout_s(timing), 2)})
+            choices |= self._unless_given(
+                {"call-timeout": round(max(TIMEOUT_FACTORS) * _base_call_timeout_s(timing), 2)}
+            )
         return context.with_background(background)
 
     def _plan(self, planner: Planner, timing: Timing, *, is_short: bool) -> tuple[list[Episode], float]:
@@ -272,7 +275,8 @@ class RealStrategy:
     def _unless_given(self, choices: Mapping[str, Any]) -> dict[str, Any]:
         return {name: value for name, value in choices.items() if name not in self._space.options}
 
-    def _settings(self, number: int, rng: Random) -> list[str]:
+    def _server_settings(self, number: int, rng: Random) -> list[str]:
+        """Returns the run's NAME=VALUE parameters: the first safe value of each, or random values of some."""
         share = CHANGED_SHARES[number % len(CHANGED_SHARES)]
         if share == 1:
             return [safe[0] for safe in self._space.settings.values()]
@@ -302,7 +306,7 @@ class RealStrategy:
     def _workloads(self, uses: Counter[str | None], context: RunContext) -> list[str]:
         """Returns the least used workloads. Those that need the same operations share their turns."""
         space = self._space
-        groups: dict[object, list[str]] = {}
+        groups: dict[object, list[str]] = {}  # by the operations that they need; one that declares none is alone
         pool = [name for name in space.workloads if workload_label(name) not in context.avoided] or space.workloads
         for name in sorted(context.rng.sample(pool, len(pool)), key=uses.__getitem__):
             needs = tuple(getattr(plugins.load("workload", name), "needs", ()))
@@ -314,7 +318,7 @@ class RealStrategy:
             names.sort(key=lambda name: name != space.plan.experiment.workload[0])
         return names[:WORKLOADS_PER_RUN]
 
-    def _load(self, number: int, timing: Timing, rng: Random) -> dict[str, Any]:
+    def _load_and_limits(self, number: int, timing: Timing, rng: Random) -> dict[str, Any]:
         space, is_busy = self._space, timing.latency_s > BUSY_LATENCY_S
         choices = {name: rng.choice(values) for name, values in LOAD.items()}
         # Requests beyond what the cluster serves only keep the harness from injecting its faults on time.
@@ -330,7 +334,7 @@ class RealStrategy:
         may_crash = any(effects_of_kind(kind) & CRASHES for kind in space.kinds.values())
         recovery_s = max(LEADER_AFTER_HEAL_S, traits(space.plan.system).startup_timeout_s)
         return choices | {
-            "call-timeout": round(_timeout_s(timing) * TIMEOUT_FACTORS[number % len(TIMEOUT_FACTORS)], 2),
+            "call-timeout": round(_base_call_timeout_s(timing) * TIMEOUT_FACTORS[number % len(TIMEOUT_FACTORS)], 2),
             "ops-per-key": OPS_PER_KEY[number % len(OPS_PER_KEY)],
             # The chance of a final restart is QUICK_FAILOVER_S divided by the failover time.
             "final-restart": may_crash and rng.random() * timing.failover_s < QUICK_FAILOVER_S,
@@ -350,13 +354,14 @@ def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], spa
 
 
 def _labels_to_avoid(bug: Bug, space: SearchSpace) -> list[str]:
+    """Returns what to avoid because of one bug. That is nothing unless the bug hides other failures."""
     schedules = [each.schedule for each in bug.reductions if each.schedule]
     schedule_labels = [schedule.labels for schedule in schedules if schedule.labels]
     hiding = [each for each in bug.occurrences if each.finding.hides_others]
     if not (hiding or schedule_labels):
         return []
     suspects = []
-    if any(key.trigger != NO_FAULT for key in bug.keys):
+    if any(key.trigger != NO_FAULT for key in bug.keys):  # otherwise no episode is to blame
         # A run that has been reduced is represented by its schedule, which is more exact.
         reduced = {each.source for each in bug.reductions}
         suspects = schedule_labels + [each.suspect for each in hiding if each.outcome.number not in reduced]
@@ -364,14 +369,14 @@ def _labels_to_avoid(bug: Bug, space: SearchSpace) -> list[str]:
     return what_to_avoid(suspects, list(workloads), space.workloads)
 
 
-def _timeout_s(timing: Timing) -> float:
+def _base_call_timeout_s(timing: Timing) -> float:
     return max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
 
 
 def _calibration(context: RunContext, wait_s: float) -> list[Episode]:
     """Returns failovers that wait up to `wait_s` for a new leader, if the search may cause any."""
     context = replace(context, timing=replace(context.timing, timeout_s=wait_s, followers=len(context.replicas) - 1))
-    failovers = [each.episode(context) for each in compositions(context, []) if each.family == FAILOVER]
+    failovers = [each.episode(context) for each in compositions(context, moments=[]) if each.family == FAILOVER]
     # The first calibration run begins by isolating the leader. The second begins with the next failover in the list, a
     # kill, because some systems fail over only once the leader's process is gone.
     attempt = CALIBRATION_S.index(wait_s)

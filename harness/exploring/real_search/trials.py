@@ -74,20 +74,21 @@ class RealTrials:
         mailbox: Path | None,
     ) -> None:
         self.tested: Mapping[str, Any] | None = None
+        """The version of the system that the latest run recorded."""
         self._store, self._progress, self._executor, self._mailbox = store, progress, executor, mailbox
         self._runner = BatchRunner(executor, execute_trial, self._handle_error)
         self._fixed_jobs = jobs
         self.jobs = jobs or executor.machines
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
-        self._running_counts: dict[int, list[int]] = {}
+        self._concurrency_samples: dict[int, list[int]] = {}
         """For each run, samples of how many runs were going. Its CPU measurement covers them all."""
-        self._recent: deque[RunThroughput] = deque(maxlen=RECENT_RUNS)
-        self._meter: CpuMeter | None = None
-        self._cache: dict[str, Any] = {}
+        self._recent_throughput: deque[RunThroughput] = deque(maxlen=RECENT_RUNS)
+        self._cpu_meter: CpuMeter | None = None
+        self._cache: dict[str, Any] = {}  # see `RealTrial.cache`
         self._finished: list[Outcome] = []
         self._notices: set[str] = set()
-        self._expected: set[tuple[str, str]] = set()
+        self._kept_expected: set[tuple[str, str]] = set()
         """The patterns and circumstances for which a run has been kept."""
         self._failed_starts = 0
         self._signals = 0
@@ -105,13 +106,13 @@ class RealTrials:
             self._measure_this_machine()
             self._keep_to_the_time()
             for number in self._running:
-                self._running_counts.setdefault(number, []).append(len(self._running))
+                self._concurrency_samples.setdefault(number, []).append(len(self._running))
             tick()
 
         self._runner.concurrency = 1
         for trial, result in self._runner.run(map(self._prepare, trials), follow):
             del self._running[trial.number]
-            running = fmean(self._running_counts.pop(trial.number, [1]))
+            mean_running = fmean(self._concurrency_samples.pop(trial.number, [1]))
             if result.outcome is None and trial.path is None and not self._progress.interrupted():
                 self._progress.echo(f"run {trial.number}: stopped before its end, so it does not count")
             self._cache.update(result.cache or {})
@@ -119,8 +120,8 @@ class RealTrials:
             self._forget_phase(trial.number)
             if result.cpu is not None:  # the run started, and was not abandoned
                 self._failed_starts, self.tested = 0, result.tested
-                self._note_throughput(result.outcome, running)
-                self._choose_jobs(result.cpu, running)
+                self._note_throughput(result.outcome, mean_running)
+                self._choose_jobs(result.cpu, mean_running)
             if result.outcome is not None:
                 if trial.path is None:
                     self._finish(result.outcome)
@@ -129,7 +130,7 @@ class RealTrials:
     def _note_throughput(self, outcome: Outcome | None, running: float) -> None:
         if outcome is not None and outcome.reach is not None and outcome.wall_s:
             episodes = sum(episode.complete for episode in outcome.reach.episodes)
-            self._recent.append(RunThroughput(round(running), episodes, outcome.wall_s))
+            self._recent_throughput.append(RunThroughput(round(running), episodes, outcome.wall_s))
 
     def _choose_jobs(self, cpu: CpuUse, running: float) -> None:
         """Sets the number of clusters from the CPU use of one machine, while `running` were going on all of them."""
@@ -137,31 +138,33 @@ class RealTrials:
             machines = self._executor.machines
             cap = self._store.settings.max_jobs if self._store else None
             affordable = machines * affordable_jobs(cpu, max(1, running / machines), cap, searching=True)
-            self.jobs = productive_jobs(min(affordable, self._executor.capacity), self._recent)
+            self.jobs = productive_jobs(min(affordable, self._executor.capacity), self._recent_throughput)
 
     def _measure_this_machine(self) -> None:
         """Adjusts `jobs` once all clusters have been in their main phase for a while, since runs end too seldom."""
         phases = [self._phases.get(number) for number in self._running]
-        if phases != [MAIN] * self.jobs:
-            self._meter = None
-        elif self._meter is None:
-            self._meter = CpuMeter()
-        elif self._meter.elapsed_s >= MEASUREMENT_S:
-            self._choose_jobs(self._meter.read(), len(phases))
+        all_jobs_in_main_phase = phases == [MAIN] * self.jobs
+        if not all_jobs_in_main_phase:
+            self._cpu_meter = None
+        elif self._cpu_meter is None:
+            self._cpu_meter = CpuMeter()
+        elif self._cpu_meter.elapsed_s >= MEASUREMENT_S:
+            self._choose_jobs(self._cpu_meter.read(), len(phases))
             self.jobs = min(self.jobs, len(phases) + MAX_ADDED_JOBS)
-            self._meter = None
+            self._cpu_meter = None
 
     def stop(self, *, abort: bool = False) -> None:
         """Ends the runs on this machine: after healing and checking what they have done, or at once."""
         self._signals = max(self._signals, 2 if abort else 1)
         if self._mailbox is not None:
-            (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)
+            (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)  # only the file's length is read
 
     def _keep_to_the_time(self) -> None:
         """Stops the runs that overrun the time limit, as by healing slowly. A session's first run may always finish."""
         late_s = -self._progress.time_left_s()
-        if self._finished and late_s > OVERTIME_S[0]:
-            self.stop(abort=late_s > OVERTIME_S[1])
+        stop_after_s, abort_after_s = OVERTIME_S
+        if self._finished and late_s > stop_after_s:
+            self.stop(abort=late_s > abort_after_s)
 
     def _forget_phase(self, number: int) -> None:
         """Removes the status of a finished run, because the trials of a reduction use the same numbers again."""
@@ -175,7 +178,7 @@ class RealTrials:
 
     def _prepare(self, trial: RealTrial) -> RealTrial:
         """Writes a trial's schedule, counts the trial as running, and returns it with its directory filled in."""
-        path = trial.path or self._path_of(trial.outcome(verdict=Verdict.UNKNOWN))
+        path = trial.path or self._path_of(trial.outcome(verdict=Verdict.UNKNOWN))  # only its number and seed matter
         schedule = None
         if trial.script != Script():
             make_folder(path)
@@ -190,7 +193,7 @@ class RealTrials:
         return trial
 
     def _set_concurrency(self) -> None:
-        """A calibration runs alone, because all later runs are planned from it."""
+        """Allows `jobs` runs, plus those being checked. A calibration runs alone, since later plans depend on it."""
         checking = sum(self._phases.get(number) == CHECKING for number in self._running)
         is_calibrating = any(trial.calibrates for trial in self._running.values())
         self._runner.concurrency = 1 if is_calibrating else min(self.jobs + checking, self._executor.capacity)
@@ -232,16 +235,16 @@ class RealTrials:
         # A run that needs no closer look is kept only as the first example of an expected failure.
         patterns = {(each.expected, narrowest(after)) for each in outcome.expected for after in each.after}
         path = self._path_of(outcome)
-        if is_unremarkable(outcome) and patterns <= self._expected and path.exists():
+        if is_unremarkable(outcome) and patterns <= self._kept_expected and path.exists():
             RunFolder(path).discard()
-        self._expected |= patterns
+        self._kept_expected |= patterns
 
 
 @contextmanager
 def open_trials(
     store: SearchStore | None, progress: BatchProgress, executor: Executor, jobs: int | None, *, is_remote: bool = False
 ) -> Iterator[RealTrials]:
-    """On leaving, it ends the runs that are still going, and closes the executor."""
+    """Provides a `RealTrials`. On leaving, it ends the runs that are still going, and closes the executor."""
     with TemporaryDirectory(prefix="raftstorm-explore-") as mailbox:
         trials = RealTrials(store, progress, executor, jobs, None if is_remote else Path(mailbox))
         try:

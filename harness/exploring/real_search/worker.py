@@ -170,6 +170,7 @@ def _execute(trial: RealTrial) -> TrialResult:
 
 
 def is_unremarkable(outcome: Outcome) -> bool:
+    """Returns True if a run passed, or is unknown only because it had too few operations or faults."""
     return outcome.verdict is Verdict.VALID or bool(outcome.shortfalls)
 
 
@@ -198,10 +199,11 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         planned = {"families": tuple(trial.families), "background": trial.background, "avoided": trial.avoided}
         reach = msgspec.structs.replace(reach, **planned)
     reasons, all_shortfalls = unknown_reasons(results), shortfalls(results)
-    # The time limit may cut off the last episodes. A later run makes up for them.
+    # The time limit may cut off the last episodes. A later run makes up for them, so a kind of fault that was never
+    # requested does not make this run unknown.
     not_reached = {row["kind"] for row in verdict["faults"] if not row["asked"]}
-    lacking = {name: count for name, count in all_shortfalls.items() if name not in not_reached}
-    if all_shortfalls and not lacking:
+    remaining_shortfalls = {name: count for name, count in all_shortfalls.items() if name not in not_reached}
+    if all_shortfalls and not remaining_shortfalls:
         reasons = ()
     search_verdict = Verdict.UNKNOWN if reasons else Verdict.VALID  # an expected failure does not make it invalid
     if unexpected:
@@ -214,36 +216,38 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         expected=tuple(finding for finding in findings if finding.expected),
         reasons=reasons,
         counts=coverage_counts(results),
-        shortfalls=lacking if search_verdict is Verdict.UNKNOWN else {},
+        shortfalls=remaining_shortfalls if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         reach=reach,
     )
 
 
 def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[Finding, ...]:
-    """Returns the symptoms of a run, each with what it came after.
+    """Returns the symptoms of a run, each with its circumstances and its earliest suspect episode.
 
     A symptom `hides_others` if it is not wrong data, if the wrong data lasts, or if a checker reached no verdict."""
     stored = decode_verdict(verdict)
-    symptoms = {position: msgspec.structs.replace(each, system="") for position, each in signatures({}, stored).items()}
+    # run.json would only supply the system's name, which the failures of a search leave empty.
+    by_position = signatures(run={}, verdict=stored)
+    symptoms = {position: msgspec.structs.replace(each, system="") for position, each in by_position.items()}
     is_undecided = bool(unknown_reasons(results)) and not shortfalls(results)
     episode_of = _episode_numbers(trial.script)
     findings = []
     for finding in findings_in(verdict):
         positions = [position for position, symptom in symptoms.items() if symptom == finding.failure]
         anomalies = [stored.anomalies[position] for position in positions]
-        suspects = {episode_of.get(scripted_id(str(each.details.get(triggers.SUSPECT)))) for each in anomalies}
+        suspect_faults = [scripted_id(str(each.details.get(triggers.SUSPECT))) for each in anomalies]
         causes = [cause for cause in stored.causes if not {*positions}.isdisjoint(cause.anomalies)]
         lasts = any((claim.count or 0) >= LASTING for cause in causes for claim in cause.claims)
         located = msgspec.structs.replace(
             finding,
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
-            episode=min((each for each in suspects if each is not None), default=None),
+            episode=min((episode_of[fault] for fault in suspect_faults if fault in episode_of), default=None),
             hides_others=lasts or is_undecided or harm_of(finding.failure) is not Harm.WRONG_DATA,
         )
         findings.append(located)
         if anomalies and all(each.details.get(triggers.MISSED_DELETE) for each in anomalies):
-            findings.append(msgspec.structs.replace(located, kind=DELETED_VALUE))
+            findings.append(msgspec.structs.replace(located, kind=DELETED_VALUE))  # a second symptom; see bugs.py
     return tuple(findings)
 
 

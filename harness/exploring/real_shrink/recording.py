@@ -97,6 +97,7 @@ class RecordedFault:
 
     @property
     def id(self) -> str:
+        """The fault's id in the history, such as "f3", with which its note begins."""
         return self.by_name.note.partition(" ")[0]
 
     @property
@@ -150,10 +151,11 @@ class Recording:
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes, starting with the most likely cause of the failure."""
         episode_of = {fault.note: number for number, episode in enumerate(self.episodes) for fault in episode.faults}
-        failed_s = max(self.moments_s[:2], default=self.length_s)
+        failed_s = max(self.moments_s[:2], default=self.length_s)  # roughly when the clearest anomaly was complete
         suspects = [self.faults[position] for position in self.suspects()]
         before_failure = [fault.id for fault in suspects if fault.at_s <= failed_s]
         after_failure = [fault.id for fault in suspects if fault.at_s > failed_s]
+        # The ids of all other faults come last, so that no episode is left out.
         ranked_ids = map(scripted_id, [*self.related, *before_failure, *after_failure, *episode_of])
         return list(dict.fromkeys(episode_of[each] for each in ranked_ids if each in episode_of))
 
@@ -223,14 +225,14 @@ def is_same_failure(symptom: Failure, target: Failure) -> bool:
     if symptom.has_name_of(target) or symptom.may_be(target):
         return True
     # One bug shows as several anomalies of a workload, such as a counter that is too high or too low.
-    known_rules = {symptom.rule, target.rule} - {""}
+    known_rules = {symptom.rule, target.rule} - {""}  # two different violated invariants would be two bugs
     return bool(target.workload) and symptom.workload == target.workload and len(known_rules) <= 1
 
 
 def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: Sequence[int] = ()) -> Recording:
     """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected.
 
-    `positions` are those of the anomalies to explain. By default, they are all that are like `target`."""
+    `positions` selects the anomalies to explain, by their places in the verdict. The default is all like `target`."""
     run, history, verdict = folder.run(), folder.history(), decode_verdict(folder.verdict())
     begins_ns, ends_ns = fault_period(run, history, parse_options(run))
     if not positions:
@@ -297,7 +299,7 @@ def _related_faults(anomalies: Sequence[StoredAnomaly], causes: Sequence[Cause])
 
 
 def _played_episodes(script: Script, history: History, ends_ns: int) -> list[ScriptedEpisode]:
-    """Returns a schedule's episodes with the time that each took, or nothing if it cannot be shrunk by episodes."""
+    """Returns a schedule's episodes with the time that each took, or none if it cannot be shrunk by episodes."""
     episodes = split_episodes(script)
     if not _can_repeat(episodes, script, history):
         return []

@@ -6,7 +6,7 @@ Each step proposes candidates (candidate.py), runs trials of them, and *accepts*
 failure proves that a candidate can fail, but one pass proves little, so candidates get several trials.
 
 This favours candidates that were lucky, so the failure rate is *measured* in separate trials at the end. If the rate is
-low, the last step probably went too far, and a longer candidate is measured instead. The earlier steps *reserve* time
+low, the last step probably went too far, and a longer candidate is measured instead. The earlier steps reserve time
 for one or two such measurements.
 """
 
@@ -164,7 +164,7 @@ class RealShrinker:
             self.runner.stop(abort=True)
         if not self._accepted:
             return None
-        best = self._chosen()
+        best = self._final_choice()
         rate, trials = self._rate(best), self._trials_of[best]
         example = [each for each in trials if each.reproductions][-1]
         # A schedule that seldom fails may have passed with the milder power failures by chance.
@@ -188,7 +188,8 @@ class RealShrinker:
         return len(self._schedule(candidate).script.faults) < len(self._schedule(self._best).script.faults)
 
     def _remove_faults(self) -> None:
-        # `minimize` removes parts from the front first, so the likeliest causes go to the back.
+        # The parts are faults or episodes. `minimize` removes them from the front first, so the likeliest causes go to
+        # the back. Its result is not needed, because the callback accepts each smaller candidate.
         minimize(self._candidates.parts(self._best)[::-1], lambda _, subsets: self._first_failing_parts(list(subsets)))
 
     def _first_failing_parts(self, subsets: Sequence[Sequence[int]]) -> int | None:
@@ -200,7 +201,7 @@ class RealShrinker:
         for attempt in range(min(MAX_ATTEMPTS, len(self._trials_of[best]) + 1)):
             candidates = [self._candidates.with_only(best, subset, attempt) for subset in subsets]
             needing_a_trial = [each for each in candidates if each and len(self._trials_of[each]) <= attempt]
-            if self._accept_first_failure(needing_a_trial, reserve=1):
+            if self._accept_first_failure(needing_a_trial, reserved_measurements=1):
                 return candidates.index(self._best)
         return None
 
@@ -209,7 +210,7 @@ class RealShrinker:
         if not self._schedule(self._best).script.has_strict_power:
             return
         relaxed = replace(self._best, relaxed=True)
-        if not self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserve=1):
+        if not self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserved_measurements=1):
             self._passed_without_strict_power = len(_conclusive(self._trials_of[relaxed])) >= CONFIRMATIONS
 
     def _shorten(self) -> None:
@@ -217,7 +218,7 @@ class RealShrinker:
         self.progress.begin("reducing time")
         while self._schedule(self._best).time_limit_s > self.short_enough_s:
             untried = (each for each in self._candidates.shorter(self._best) if not self._trials_of[each])
-            if not any(self._accept_if_it_always_fails(each, reserve=2) for each in untried):
+            if not any(self._accept_if_it_always_fails(each, reserved_measurements=2) for each in untried):
                 return
 
     def _measure(self) -> None:
@@ -230,7 +231,7 @@ class RealShrinker:
             self._measure_one(candidate, fallback)
             if self._is_reliable(candidate):
                 return
-        self._measure_one(self._chosen())  # its measurement may have been cut short
+        self._measure_one(self._final_choice())  # its measurement may have been cut short
 
     def _measure_one(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
@@ -244,11 +245,11 @@ class RealShrinker:
 
     def _remove_settings(self) -> None:
         """Removes settings from a reliable candidate in the time that is left, and measures the result."""
-        chosen = self._chosen()
+        chosen = self._final_choice()
         if not self._is_reliable(chosen):
             return
         self.progress.begin("reducing settings")
-        self._accept(chosen)
+        self._accept(chosen)  # it becomes the best candidate, from which settings are removed
         remaining = [each for each in self.recording.settings if each not in chosen.removed]
         minimize(remaining, lambda _, subsets: self._first_failing_settings(subsets))
         self._measure_one(self._best)
@@ -257,11 +258,11 @@ class RealShrinker:
         """Accepts the first of these subsets of the settings with which the best candidate fails. Returns its index."""
         for index, kept in enumerate(subsets):
             candidate = replace(self._best, removed=frozenset(self.recording.settings) - frozenset(kept))
-            if self._accept_if_it_always_fails(candidate, reserve=1):
+            if self._accept_if_it_always_fails(candidate, reserved_measurements=1):
                 return index
         return None
 
-    def _chosen(self) -> FaultSelection:
+    def _final_choice(self) -> FaultSelection:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
         candidates = [self._best, *self._measured]
         for candidate in candidates:
@@ -283,6 +284,7 @@ class RealShrinker:
 
     @property
     def _best(self) -> FaultSelection:
+        """The smallest candidate that has failed. If it proves unreliable, `_final_choice` may be another."""
         return self._accepted[-1]
 
     def _schedule(self, candidate: FaultSelection) -> Schedule:
@@ -292,9 +294,9 @@ class RealShrinker:
         self._accepted.append(candidate)
         self.progress.status = lambda: [*self.runner.status(), f"smallest so far: {self._schedule(candidate)}"]
 
-    def _accept_first_failure(self, candidates: Sequence[FaultSelection], *, reserve: int = 0) -> bool:
+    def _accept_first_failure(self, candidates: Sequence[FaultSelection], *, reserved_measurements: int = 0) -> bool:
         """Accepts a candidate from the first batch with a failure, and returns whether there was one."""
-        for batch in self._run(candidates, reserve):
+        for batch in self._run(candidates, reserved_measurements):
             failing = [each for each in batch if each.trial.reproductions]
             if failing:
                 # Fewer episodes are better, and then a trial without other failures, which would blur the result.
@@ -303,9 +305,9 @@ class RealShrinker:
                 return True
         return False
 
-    def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserve: int) -> bool:
+    def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserved_measurements: int) -> bool:
         failures = 0
-        for batch in self._run([candidate] * CONFIRMATIONS, reserve):
+        for batch in self._run([candidate] * CONFIRMATIONS, reserved_measurements):
             if not all(each.trial.reproductions for each in batch):
                 return False
             failures += len(batch)
@@ -314,17 +316,17 @@ class RealShrinker:
         self._accept(candidate)
         return True
 
-    def _run(self, candidates: Sequence[FaultSelection], reserve: int = 0) -> Iterator[list[_Result]]:
+    def _run(self, candidates: Sequence[FaultSelection], reserved_measurements: int = 0) -> Iterator[list[_Result]]:
         """Runs one trial of each candidate, as many at once as there are jobs, for as long as the caller iterates.
 
-        A candidate is skipped if its trial would not leave time for `reserve` measurements of the best one."""
+        A candidate is skipped if its trial would not leave time for `reserved_measurements` of the best one."""
         while candidates:
             if self.progress.interrupted():
                 self._interrupted = True
             if self._interrupted or len(self.errors) >= MAX_CONSECUTIVE_ERRORS:
                 return
-            reserved_s = reserve * self._measurement_s(self._best) if reserve else 0.0
-            fitting = [each for each in candidates if self._has_time(self._cost_s(each) + reserved_s)]
+            reserved_s = reserved_measurements * self._measurement_s(self._best) if reserved_measurements else 0.0
+            fitting = [each for each in candidates if self._has_time(self._trial_duration_s(each) + reserved_s)]
             batch, candidates = fitting[: self.runner.jobs], fitting[self.runner.jobs :]
             yield self._run_batch(batch)
 
@@ -361,9 +363,9 @@ class RealShrinker:
         return self.folder / f"trial-{number}"
 
     def _measurement_s(self, candidate: FaultSelection) -> float:
-        return ceil(self.measured_runs / self.runner.jobs) * self._cost_s(candidate)
+        return ceil(self.measured_runs / self.runner.jobs) * self._trial_duration_s(candidate)
 
-    def _cost_s(self, candidate: FaultSelection) -> float:
+    def _trial_duration_s(self, candidate: FaultSelection) -> float:
         return self._schedule(candidate).time_limit_s + fmean(self.overheads_s or [0.0])
 
     def _has_time(self, seconds: float) -> bool:

@@ -59,10 +59,11 @@ class ProgressCheck:
     def __post_init__(self) -> None:
         assert self.run.recovery is not None
         _, self._main_end_ns = self.run.main
-        self._terms = self.run.recovery
-        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._terms.work_limit_s or NOTABLE_PAUSE_S))
+        self._recovery = self.run.recovery
+        # `recovery.limit_s` is the limit for replicas. A run of release 0.7 has no `recovery.work_limit_s`.
+        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._recovery.work_limit_s or NOTABLE_PAUSE_S))
         self._final_reads = [*self._follow_work()]
-        self._limit_s = self._terms.work_limit_s or self._limit_of_release_07_s()
+        self._work_limit_s = self._recovery.work_limit_s or self._limit_of_release_07_s()
 
     def settled_recording(self) -> Recording:
         """Returns the recording without premature final reads, except that those of sets become ordinary reads."""
@@ -100,11 +101,14 @@ class ProgressCheck:
         """Feeds the history to the backlog, and yields its state at the end of each series of final reads."""
         history = self.recording.history
         has_eventual_reads = any(each.final or each.read == "eventual" for each in history.events)
-        if self._terms.work_limit_s is None and not has_eventual_reads:
+        if self._recovery.work_limit_s is None and not has_eventual_reads:
             return
-        restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
+        restart_index = next(
+            (event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events)
+        )
+        before_restart, after_restart = history.events[:restart_index], history.events[restart_index:]
         done = {step.name for step in self.run.steps if step.done}
-        for step, events in ((FINAL_READS, history.events[:restart]), (READS_PHASE, history.events[restart:])):
+        for step, events in ((FINAL_READS, before_restart), (READS_PHASE, after_restart)):
             for event in events:
                 self._backlog.observe(event)
             if events:
@@ -117,20 +121,20 @@ class ProgressCheck:
         Otherwise the length of its final reads shows the limit, because it waited that long for missing work."""
         parameters = {name: text for name, _, text in (setting.partition("=") for setting in self.settings)}
         value = parameters.get("convergence_timeout_s", "")
-        if value.replace(".", "", 1).isdecimal():
+        if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
             return float(value)
         for reads in self._final_reads:
             times = [event.time for event in reads.events if event.final]
             if times and reads.is_done and reads.pause is not None:
                 return max(1, (times[-1] - times[0]) // NS)
-        return self._terms.limit_s
+        return self._recovery.limit_s
 
     def _has_expired(self, pause: Pause) -> bool:
-        is_of_release_07 = self._terms.work_limit_s is None
+        is_of_release_07 = self._recovery.work_limit_s is None
         if is_of_release_07 and any(reads.is_done and reads.pause == pause for reads in self._final_reads):
             # That release timed its limit from the first final read, so the pause itself may be shorter.
-            return pause.length_s >= self._limit_s / 2
-        return pause.length_s >= self._limit_s
+            return pause.length_s >= self._work_limit_s / 2
+        return pause.length_s >= self._work_limit_s
 
     def _is_settled(self, reads: FinalReads) -> bool:
         """Returns True if waiting could not have changed these reads: no work was left, or what was left is lost."""
@@ -141,18 +145,18 @@ class ProgressCheck:
     def _stalled_work(self) -> Iterator[Anomaly]:
         """Yields the first pause that outlasted the limit. Lost requests are left to the checker of their set."""
         pauses = [*self._backlog.pauses, *(reads.pause for reads in self._final_reads if reads.pause)]
-        nothing_was_lost = not self._backlog.waiting()
+        nothing_was_lost = not self._backlog.waiting()  # then a pause that looked like a loss was a stall after all
         expired = [pause for pause in pauses if self._has_expired(pause) and (pause.is_stall or nothing_was_lost)]
         if not expired:
             return
         first = min(expired, key=lambda pause: pause.since_ns)
-        text = f"{describe_pause(first, self.evidence)} (the limit is {self._limit_s:g} s)"
+        text = f"{describe_pause(first, self.evidence)} (the limit is {self._work_limit_s:g} s)"
         if resumption := self._resumption(first):
             text += f". {resumption}, and nothing was lost" if nothing_was_lost else f". {resumption}"
         yield _anomaly(first, text)
 
     def _stalled_replicas(self) -> Iterator[Anomaly]:
-        polls, lag = self.recording.statuses, ReplicaLag(self._terms.limit_s)
+        polls, lag = self.recording.statuses, ReplicaLag(self._recovery.limit_s)
         if any("groups" in poll for poll in polls):  # a node of a sharded system has no single log position
             return
         events = deque(self.recording.history.nemesis)
@@ -161,7 +165,7 @@ class ProgressCheck:
                 lag.observe(events.popleft())
             lag.observe_poll(poll["node"], poll["time"], poll.get("role"), poll.get("applied") or 0)
         for pause in lag.stalls.values():
-            yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._terms.limit_s:g} s)")
+            yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._recovery.limit_s:g} s)")
 
     def _excuse(self, has_crashed: bool) -> str | None:
         """Returns why a stall proves nothing about the system's progress, if there is such a reason."""
@@ -172,6 +176,7 @@ class ProgressCheck:
         return "a fault had destroyed data" if track_silences(self.recording, self.run).excused() else None
 
     def _resumption(self, pause: Pause) -> str | None:
+        """Returns a sentence about how work resumed after a pause, or None if it never did."""
         seen_ns = min((seen for _, seen in self._backlog.latencies_ns if seen > pause.until_ns), default=None)
         return None if seen_ns is None else describe_resumption(pause, seen_ns, self.evidence)
 
@@ -181,13 +186,15 @@ class ProgressCheck:
         if reads.pause is None or self._is_settled(reads):
             return None
         pause, waiting = reads.pause, plural(reads.pause.waiting, "accepted request")
-        if reads.is_done and pause.advanced.earliest > self._main_end_ns:
+        last_advance_ns = pause.advanced.earliest
+        if reads.is_done and last_advance_ns > self._main_end_ns:
             return f"the backlog was still shrinking at the end, with {waiting} left: {CAPACITY}"
         if pause.is_stall and pause.length_s >= 1:
-            text = f"{describe_pause(pause, self.evidence)} at the last read, before the limit of {self._limit_s:g} s"
-            logged = logged_reason(pause.advanced.earliest, pause.until_ns, None, self.evidence)
+            limit = f"the limit of {self._work_limit_s:g} s"
+            text = f"{describe_pause(pause, self.evidence)} at the last read, before {limit}"
+            logged = logged_reason(last_advance_ns, pause.until_ns, None, self.evidence)
             return text + "".join(claim.text for claim in logged)
-        waited = f"{pause.length_s:.0f} s of the limit of {self._limit_s:g} s"
+        waited = f"{pause.length_s:.0f} s of the limit of {self._work_limit_s:g} s"
         return f"{waiting} had waited for only {waited} at the last read"
 
     def _warnings(self) -> Iterator[str]:
@@ -198,12 +205,12 @@ class ProgressCheck:
         drained_s = self._time_to_drain_s()
         if longest and resumption:
             text = describe_pause(longest, self.evidence)
-            yield f"{text[0].upper()}{text[1:]}. {resumption}. That is within the limit of {self._limit_s:g} s."
-        elif drained_s > self._limit_s:
+            yield f"{text[0].upper()}{text[1:]}. {resumption}. That is within the limit of {self._work_limit_s:g} s."
+        elif drained_s > self._work_limit_s:
             yield f"The backlog took {drained_s:.0f} s to drain after the last request: {CAPACITY}."
 
     def _time_to_drain_s(self) -> float:
-        """Returns for how long after healing the backlog shrank without a long pause."""
+        """Returns for how long after healing the backlog shrank, or 0 if it had a long pause in that time."""
         if any(pause.until_ns > self._main_end_ns for pause in self._backlog.pauses):
             return 0.0
         healed_ns = max(self._main_end_ns, self._backlog.quiet.since_ns or 0)

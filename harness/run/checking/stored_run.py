@@ -123,11 +123,12 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
     # After an accident, such as the death of a helper process, the system is no longer to blame for what happens.
     accident = metadata.accident or infer_accident(metadata.trouble or "", metadata.exits or ())
     if accident:
-        recording, trusted_until_ns = accident.evidence_before(recording), accident.intact_until - 1
+        recording = accident.evidence_before(recording)
+        trusted_until_ns = accident.intact_until - 1
         assertions = [output for output in assertions if output.node != accident.disk_of]
     simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
     outline = metadata.outline(stored.experiment) if simulation is None else None
-    progress = None
+    progress = None  # only a run on real nodes has an outline here, and so gets the checks of recovery and progress
     if outline is not None and outline.recovery is not None:
         progress = ProgressCheck(recording, outline, _evidence(stored), parse_options(stored.run).param)
 
@@ -138,19 +139,20 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
         results.append(compare_states(metadata.states))
     if assertions:
         results.append(check_assertions(assertions, recording.history.nemesis))
-    missing = check_completeness(folder, metadata, recorded_backend(stored.run), stored.recording, stored.damage)
+    backend = recorded_backend(stored.run)
+    missing_files = check_completeness(folder, metadata, backend, stored.recording, stored.damage)
     if metadata.exits is not None:
-        if missing is not None:  # past the end of a truncated history, a kill looks like a crash
+        if missing_files is not None:  # past the end of a truncated history, a kill looks like a crash
             trusted_until_ns = recording.history.events[-1].time if recording.history.events else 0
         exits = [each for each in metadata.exits if each.time <= trusted_until_ns]
         results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
     if outline is not None:
         results = _with_recovery(results, recording, outline, progress, stored.experiment.longest_recovery)
 
-    incomplete = incomplete_run_results(metadata.trouble, metadata.interrupted)
+    ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
-    results = [*incomplete, *results] if accident else [*results, *incomplete]
-    return results if missing is None else [*results, missing]
+    results = [*ended_early, *results] if accident else [*results, *ended_early]
+    return results if missing_files is None else [*results, missing_files]
 
 
 def _with_recovery(
@@ -220,7 +222,7 @@ def _evidence(stored: _StoredRun) -> Evidence:
 
 
 def _with_logs_and_checkers(evidence: Evidence, stored: _StoredRun) -> Evidence:
-    """Adds what is needed only to explain anomalies: the remaining logs, and the checkers that test hypotheses."""
+    """Adds what is needed only to explain anomalies: the remaining logs, and the workloads' checkers."""
     options = stored.experiment.workload_options(traits(stored.experiment.select_system()))
     workloads = [plugins.load("workload", name) for name in stored.experiment.workload]
     checkers = {workload.name: workload.checkers(options) for workload in workloads}
@@ -390,6 +392,7 @@ def check_workload(workload: Workload, options: WorkloadOptions, recording: Reco
 
 def unused_level_remark(expect: str | None, results: Sequence[Result]) -> str | None:
     """Returns a note if an isolation level is expected, but no checker has used it."""
+    # A checker that uses the level records it as "promised". One with an unknown verdict may not have got that far.
     if expect is None or any("promised" in result.details or result.verdict is Verdict.UNKNOWN for result in results):
         return None
     return f"The isolation level {expect} did not apply: no workload of this history is checked against a level."

@@ -3,6 +3,8 @@
 The schedule has a clock of its own, which stands still during each wait. Its times are therefore the shortest ones, and
 its order never changes, whatever the speed of the machine. What the faults and the clients have done is read from the
 events of the history as they are recorded.
+
+In this module, a *stall* is an unusually long time in which no write is served.
 """
 
 from __future__ import annotations
@@ -51,7 +53,7 @@ def stall_limit_ns(gaps_ns: Sequence[int]) -> float:
 
 
 @dataclass
-class _Progress:
+class _SinceLastChange:
     """What has happened since a fault was last injected or healed."""
 
     since_ns: int
@@ -65,22 +67,22 @@ class _Stalls:
     """Adds up the periods in which no write was served. A pause of the load is not one."""
 
     def __init__(self, now_ns: int) -> None:
-        self._began_ns = self._served_ns = now_ns
+        self._began_ns = self._last_served_ns = now_ns
         self._gaps_ns: deque[int] = deque(maxlen=RECENT_WRITES)
         self._stalled_ns = 0
-        self._paused_ns: int | None = None
+        self._paused_since_ns: int | None = None
 
     def served(self, time_ns: int) -> None:
-        gap_ns = time_ns - self._served_ns
+        gap_ns = time_ns - self._last_served_ns
         self._gaps_ns.append(gap_ns)
-        self._served_ns = time_ns
+        self._last_served_ns = time_ns
         if gap_ns > MIN_STALL_NS and gap_ns > stall_limit_ns(self._gaps_ns):
             self._stalled_ns += gap_ns
 
     def load_changed(self, time_ns: int, per_second: float | None) -> None:
-        if self._paused_ns is not None:
-            self._served_ns += time_ns - max(self._paused_ns, self._served_ns)
-        self._paused_ns = time_ns if per_second == 0 else None
+        if self._paused_since_ns is not None:  # leave the pause out of the time since the last write
+            self._last_served_ns += time_ns - max(self._paused_since_ns, self._last_served_ns)
+        self._paused_since_ns = time_ns if per_second == 0 else None
 
     def served_share(self, now_ns: int) -> float:
         return 1 - self._stalled_ns / max(1, now_ns - self._began_ns)
@@ -125,7 +127,7 @@ class ConditionalSchedule:
     ) -> None:
         self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
         self._has_background_work = has_background_work
-        self._progress = _Progress(world.now())
+        self._since_change = _SinceLastChange(world.now())
         self._stalls = _Stalls(world.now())
         self._writes_sent_ns: dict[int | str, int] = {}
         """For each process that is waiting for a write, when it sent that."""
@@ -133,11 +135,11 @@ class ConditionalSchedule:
         """The faults that are being injected, each with the time at which the schedule stops waiting for that."""
         self._active: dict[str, Mapping[str, Any]] = {}
         """The recorded details of each active fault."""
-        self._unfired: dict[str, int] = {}
-        """For each trigger, this many steps have not fired."""
-        self._begun: set[str] = set()
+        self._unfired_steps: dict[str, int] = {}
+        """For each trigger, the number of its steps that have not fired."""
+        self._asked_to_begin: set[str] = set()
         """The faults that were asked to begin, but not yet to end."""
-        self._ending: set[str] = set()
+        self._due_to_end: set[str] = set()
         """The faults that were asked to end, and the actions of triggers, which end by themselves."""
         self._leaders_before: dict[str, Claims] = {}
         """Who led when each fault was asked to begin."""
@@ -172,12 +174,12 @@ class ConditionalSchedule:
 
     def _send(self, command: Command) -> None:
         if isinstance(command, End):
-            self._ending.add(command.fault)
-            self._begun.discard(command.fault)
+            self._due_to_end.add(command.fault)
+            self._asked_to_begin.discard(command.fault)
         elif isinstance(command, Begin):
-            self._begun.add(command.fault)
+            self._asked_to_begin.add(command.fault)
             if command.exact and STEPS in command.exact:
-                self._unfired[command.fault] = len(command.exact[STEPS])
+                self._unfired_steps[command.fault] = len(command.exact[STEPS])
         self._put(command)
 
     async def _wait_to_begin(self, condition: Condition) -> bool:
@@ -187,7 +189,7 @@ class ConditionalSchedule:
         if condition.all_nodes and condition.timeout_s is None and not await self._has_recovered():
             return False  # the condition itself would wait for that node forever
         holds = await self._wait_for(condition)
-        all_faults_are_ending = self._ending.issuperset(self._active)
+        all_faults_are_ending = self._due_to_end.issuperset(self._active)
         is_outage = not holds and condition.writes > 0 and all_faults_are_ending  # no fault explains the lack of writes
         if (condition.all_nodes or is_outage) and not await self._has_recovered():
             return False
@@ -199,14 +201,15 @@ class ConditionalSchedule:
         """Waits for the nodes that do not serve, and returns False if one stays so.
 
         While a fault is still active or may yet be triggered, it returns True at once."""
-        if self._recovers is None or self._begun or self._injecting or not self._ending.issuperset(self._active):
+        has_faults = self._asked_to_begin or self._injecting or not self._due_to_end.issuperset(self._active)
+        if self._recovers is None or has_faults:
             return True
         await self._wait_for(Condition())  # an empty condition only waits for the faults to be healed
         return await self._recovers()
 
     async def _begin(self, command: Begin) -> None:
         self._send(command)
-        if command.fault in self._unfired:  # a trigger takes effect later, if at all
+        if command.fault in self._unfired_steps:  # a trigger takes effect later, if at all
             return
         self._leaders_before[command.fault] = self._leaders()
         await self._wait_until_injected(command.fault)
@@ -236,11 +239,13 @@ class ConditionalSchedule:
     async def _wait_for_step(self, trigger: str, timeout_s: float | None) -> bool:
         """Waits for the actions so far to end, and returns whether another step of the trigger then fires in time."""
         await self._wait_for(Condition())
-        unfired = self._unfired[trigger]
-        return unfired > 0 and await self._wait_until(lambda: self._unfired[trigger] < unfired, timeout_s)
+        unfired = self._unfired_steps[trigger]
+        return unfired > 0 and await self._wait_until(lambda: self._unfired_steps[trigger] < unfired, timeout_s)
 
     async def _wait_for(self, condition: Condition, fault: str = "") -> bool:
-        """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout."""
+        """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout.
+
+        `fault` is the fault that the condition ends, if any. A new leader is one that did not lead when that began."""
         return await self._wait_until(lambda: self._holds(condition, fault), condition.timeout_s)
 
     async def _wait_until(self, is_true: Callable[[], bool], timeout_s: float | None = None) -> bool:
@@ -256,7 +261,7 @@ class ConditionalSchedule:
         return self._world.now() < self._injecting.get(fault, 0)
 
     def _holds(self, condition: Condition, fault: str) -> bool:
-        if any(map(self._is_awaited, self._injecting)) or not self._ending.isdisjoint(self._active):
+        if any(map(self._is_awaited, self._injecting)) or not self._due_to_end.isdisjoint(self._active):
             return False
         if self._stalls.served_share(self._world.now()) < condition.served_share:
             return False
@@ -264,17 +269,17 @@ class ConditionalSchedule:
         old_leaders = _in_group(self._leaders_before.get(fault, set()), details) if condition.new_leader else set()
         deposed = _taken_away({node for _, node in old_leaders}, details)
         # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
-        writes = sum(count for node, count in self._progress.writes.items() if node not in deposed)
+        writes = sum(count for node, count in self._since_change.writes.items() if node not in deposed)
         if writes < condition.writes:
             return False
         has_failed_over = not old_leaders or _has_successor(old_leaders, _in_group(self._leaders(), details), deposed)
-        if has_failed_over and (not condition.all_nodes or self._is_whole()):
+        if has_failed_over and (not condition.all_nodes or self._all_nodes_caught_up()):
             return True
         self._monitor.poll_faster(2 * FAST_INTERVAL_S)  # only a status is missing now
         return False
 
     def _leaders(self) -> Claims:
-        groups = self._monitor.leadership.group_statuses() or {"": self._monitor.view()}
+        groups = self._monitor.leadership.group_statuses() or {"": self._monitor.view()}  # or one unnamed group
         return {
             (group, node)
             for group, members in groups.items()
@@ -282,9 +287,9 @@ class ConditionalSchedule:
             if status is not None and status.role == LEADER
         }
 
-    def _is_whole(self) -> bool:
+    def _all_nodes_caught_up(self) -> bool:
         """Returns whether all nodes serve again, and have applied what was committed when a fault last changed."""
-        since_ns = self._progress.since_ns
+        since_ns = self._since_change.since_ns
         if not all(self._serves(name, since_ns) for name in self._members) or not self._monitor.is_ready():
             return False
         leadership = self._monitor.leadership
@@ -292,7 +297,7 @@ class ConditionalSchedule:
             return True
         replicas = [status for status in self._monitor.view().values() if status and status.role != SUPPORTING]
         reports_applied = any(status.applied for status in replicas)
-        return not reports_applied or all(status.applied >= self._progress.committed for status in replicas)
+        return not reports_applied or all(status.applied >= self._since_change.committed for status in replicas)
 
     def _serves(self, name: str, since_ns: int) -> bool:
         sample = self._monitor.samples.get(name)
@@ -306,6 +311,7 @@ class ConditionalSchedule:
         elif event.f == LOAD and event.fault is None:
             self._stalls.load_changed(event.time, event.value["per_second"])
         elif event.fault is not None and isinstance(event.value, dict) and STEPS not in event.value:
+            # A trigger's own events have STEPS and are skipped, because each of its actions is a fault of its own.
             self._observe_fault(event.fault.partition(".")[0], event)  # retries have the ids f1.2, f1.3, ...
 
     def _observe_operation(self, event: Event) -> None:
@@ -318,25 +324,25 @@ class ConditionalSchedule:
         if sent_ns is None or not is_served:
             return
         self._stalls.served(event.time)
-        if sent_ns >= self._progress.since_ns:
-            self._progress.writes[event.served_by or event.node] += 1
+        if sent_ns >= self._since_change.since_ns:
+            self._since_change.writes[event.served_by or event.node] += 1
 
     def _observe_fault(self, fault: str, event: Event) -> None:
         action = event.value.get("action")
         if event.type is EventType.INVOKE:
             if action == "begin":
-                self._injecting[fault] = event.time + OVERLAP_WAIT_S * NS if self._active else inf
-                if event.value.get(TRIGGERED_BY) in self._unfired:
-                    self._unfired[event.value[TRIGGERED_BY]] -= 1
+                self._injecting[fault] = (event.time + OVERLAP_WAIT_S * NS) if self._active else inf
+                if event.value.get(TRIGGERED_BY) in self._unfired_steps:
+                    self._unfired_steps[event.value[TRIGGERED_BY]] -= 1
             return
         if action == "begin":
             self._injecting.pop(fault, None)
             if event.type is not EventType.FAIL:
                 self._active[fault] = event.value
             if TRIGGERED_BY in event.value:
-                self._ending.add(fault)
+                self._due_to_end.add(fault)
         elif action == "end":
             self._active.pop(fault, None)
         if event.effects:
             commits = [status.commit for status in self._monitor.view().values() if status is not None]
-            self._progress = _Progress(event.time, max(commits, default=0))
+            self._since_change = _SinceLastChange(event.time, max(commits, default=0))
