@@ -11,7 +11,7 @@ from bisect import bisect_right
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
-from itertools import accumulate, compress, count
+from itertools import accumulate
 from types import MappingProxyType
 from typing import Any, Final
 
@@ -71,9 +71,13 @@ _ABORT_LINES: Final = 10
 class NodeLogs:
     """Reports lines that match `patterns` or `failure_patterns`, but not `ignored_patterns`.
 
-    Unless `strict` is set, `SUSPICIOUS` lines are only warnings. So are `FATAL` ones on a node that a fault gave a
-    reason to abort, and they are dropped if they name an I/O error that such a fault injects. Refusing to start from a
-    disk that the nemesis corrupted is correct, and is never reported.
+    If `strict` is set, every such line is a failure. Otherwise:
+
+    - A `SUSPICIOUS` line is a warning.
+    - A `FATAL` line is a failure, or a warning if a fault gave its node a reason to abort.
+    - A warning is dropped if it names an I/O error, and a fault injected such errors on its node.
+
+    Refusing to start from a disk that the nemesis corrupted is correct, and is never reported.
     """
 
     patterns: Mapping[str, str] = field(default_factory=lambda: PATTERNS)
@@ -118,7 +122,7 @@ class NodeLogs:
         patterns = [(name, re.compile(pattern)) for name, pattern in named]
         ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
         lines = log.splitlines()
-        reported_through, reported_failure = 0, False  # the last line of the previous finding, and its severity
+        covered_through, previous_fails = 0, False  # the last line of the previous finding, and its severity
         for number in _candidates(log, lines, [pattern for _, pattern in patterns]):
             line = lines[number - 1]
             name = next((name for name, pattern in patterns if pattern.search(line)), None)
@@ -126,17 +130,18 @@ class NodeLogs:
                 continue
             fails = name not in tolerated
             # A stack trace is one finding, unless a failure follows within one that began as a warning.
-            if number <= reported_through and (reported_failure or not fails):
+            escalates = fails and not previous_fails
+            if number <= covered_through and not escalates:
                 continue
             crash = parse_crash(lines[number - 1 : number + MAX_LINES])
             quoted = crash.error if crash else line
             last_line = number + crash.lines - 1 if crash else number
-            reported_through = max(reported_through, last_line)
-            reported_failure = fails
+            covered_through = max(covered_through, last_line)
+            previous_fails = fails
             if any(pattern.search(line) or pattern.search(quoted) for pattern in ignored):
                 continue
             if io_failed and not fails and _IO_ERROR.search(f"{line} {quoted}"):
-                reported_through = max(reported_through, number + _ABORT_LINES)
+                covered_through = max(covered_through, number + _ABORT_LINES)
                 continue
             yield _finding(node, number, line, name, crash, fails), fails
 
@@ -170,7 +175,7 @@ def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[st
     numbers = {bisect_right(starts, offset) for offset in offsets}
     for pattern in patterns:
         if pattern.pattern not in PATTERNS.values():  # a custom pattern has no keyword, so try it on every line
-            numbers.update(compress(count(1), map(pattern.search, lines)))
+            numbers.update(number for number, line in enumerate(lines, start=1) if pattern.search(line))
     return sorted(numbers)
 
 

@@ -100,7 +100,9 @@ def execute_real_run(run: PlannedRun) -> RunResult:
 
 
 def _arguments(run: PlannedRun) -> list[str]:
-    """Returns the arguments of `raftstorm` for a run. For a search, they start a new one, and are only reported."""
+    """Returns the arguments of `raftstorm` for a run.
+
+    Those for a search are only shown to the user. The night itself resumes a prepared one (`_prepare_search`)."""
     if run.search is None:
         return ["run", *to_flags(run.experiment)]
     options = _given_options(run, run.search) | {"seed": run.seed}
@@ -175,9 +177,10 @@ def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.O
 
 
 def _kept_entries(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
+    """The first kept run takes the planned directory. runners.py later moves the others, and corrects their entries."""
     entries = []
     for position, each in enumerate(kept):
-        folder = run.folder / FURTHER_RUNS / str(position) if position else run.folder
+        folder = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
         shutil.copytree(each.path, folder, copy_function=os.link)
         stored = stored_entry(run, RunFolder(folder).verdict() or {}, lag_ms)
         entries.append(msgspec.structs.replace(entry_of(each, stored), command=replay_command(run.folder)))

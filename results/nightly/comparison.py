@@ -6,6 +6,9 @@ failure that did not recur becomes an `AbsentFailure`, and fix_detection.py deci
 On real nodes, a cell may be a search (`raftstorm explore`). A search tells its bugs apart, ranks and counts them
 itself, and what it has stored takes precedence over what its few kept runs would show.
 
+A `Failure` is one symptom, and a `FailureGroup` the symptoms of one run that belong together. failure_signature.py
+defines both, and how they are compared. Only a failure that a search has found has a `trigger`.
+
 `earlier` always holds the earlier results, and `past` their distinct conclusive runs. A *short schedule* is the
 schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
@@ -102,7 +105,7 @@ class CurrentFailure(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def severity(self) -> Severity | None:
-        """The severity under its most common circumstance. It is None in a simulation, which records none."""
+        """The worst severity among its circumstances. It is None in a simulation, which records none."""
         is_exotic = self.needs_strict_power or self.needs_silent_drop
         return min((severity(self.failure, each, is_exotic=is_exotic) for each in self.circumstances), default=None)
 
@@ -138,7 +141,8 @@ class Comparison:
 def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
     """Returns the overall verdict.
 
-    It is VALID only if nothing failed unexpectedly, every matrix cell was checked, and the canary bug was detected.
+    It is VALID only if nothing failed unexpectedly, every matrix cell was checked, and the canary was detected. That is
+    a deliberate bug, which shows that the checks can fail.
     """
     groups = groups_in(result.conclusive)
     invalid = (run for run in result.runs if run.outcome is Outcome.INVALID)
@@ -378,7 +382,9 @@ def _comparable(current: NightlyResult, earlier: Sequence[NightlyResult]) -> lis
 
 
 def _is_about(step: Bisection, group: FailureGroup) -> bool:
-    """Returns whether a bisection concerns a failure. A crash that an earlier release bisected stands for any crash."""
+    """Returns whether a bisection concerns a failure.
+
+    Earlier releases stored no site for a crash, and `has_name_of` lets such a crash match every other."""
     return step.failure.has_name_of(group.primary) and step.failure.pattern == group.primary.pattern
 
 

@@ -127,8 +127,10 @@ def covered_circumstances(comparison: Comparison) -> list[str]:
     for failure in comparison.failures:
         if failure.expected and failure.circumstances:
             pattern = plain(failure.failure.pattern or failure_title(failure.failure), 200)
-            places = {each: f" ({plain(run, 200)})" if run else "" for each, run in failure.circumstances.items()}
-            covered = ", ".join(plain(describe(circumstance), 80) + place for circumstance, place in places.items())
+            covered = ", ".join(  # each circumstance, with the path of a run that shows it
+                plain(describe(circumstance), 80) + (f" ({plain(run, 200)})" if run else "")
+                for circumstance, run in failure.circumstances.items()
+            )
             sentences.append(f"Expected {pattern!r} covered {failure.group.title} {covered}.")
             sentences += filter(None, [no_fault_warning(pattern, failure.circumstances, "Warning")])
     return [*dict.fromkeys(sentences)]
@@ -179,7 +181,8 @@ def title(failure: Failure, comparison: Comparison) -> str:
 def _pattern_qualifier(failure: Failure, name: str) -> str:
     """Returns what the `expected` pattern that covered a failure says beyond its title `name`, or "".
 
-    That is the pattern's circumstance, the whole pattern if it names another failure, or its `containing` text."""
+    A pattern is `SYMPTOM [after CIRCUMSTANCE] [containing TEXT]`. The result is its circumstance, the whole pattern if
+    its symptom is that of another failure, or else its text."""
     pattern_name, text = split_pattern(failure.pattern)
     if failure.pattern and not is_named(failure, pattern_name):
         symptom, circumstance = split_name(pattern_name)

@@ -90,13 +90,16 @@ class _Stalls:
 
 def _in_group(claims: Claims, fault: Mapping[str, Any]) -> Claims:
     """Returns the claims to lead the replication group that a fault is about, or all if it names none."""
-    return {(group, node) for group, node in claims if fault.get("group", group) == group}
+    if "group" not in fault:
+        return claims
+    return {(group, node) for group, node in claims if group == fault["group"]}
 
 
 def _taken_away(leaders: set[str], fault: Mapping[str, Any]) -> set[str]:
     """Returns the leaders that a fault takes away. The targets of a partition are the nodes on all of its sides."""
     hit = leaders.intersection(fault.get("targets", ()))
-    if len(hit) > 1 and len(sides := fault.get("groups", ())) > 1:
+    sides = fault.get("groups", ())  # those of a partition, and not replication groups
+    if len(hit) > 1 and len(sides) > 1:
         largest_side = max(reversed(sides), key=len)  # of equally large sides, the last counts as the one that stays
         return hit.difference(largest_side)
     return hit
@@ -110,6 +113,10 @@ def _has_successor(before: Claims, now: Claims, deposed: set[str]) -> bool:
 
 class ConditionalSchedule:
     """Passes a schedule's commands to `put`. It must `observe` the history.
+
+    A fault is `_asked_to_begin` from its Begin command until its End command, and `_due_to_end` from then on. What the
+    nemesis has made of them comes from the history: a fault is `_injecting` during each attempt, and `_active` from a
+    successful one until it has been healed.
 
     `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
 
@@ -189,8 +196,7 @@ class ConditionalSchedule:
         if condition.all_nodes and condition.timeout_s is None and not await self._has_recovered():
             return False  # the condition itself would wait for that node forever
         holds = await self._wait_for(condition)
-        all_faults_are_ending = self._due_to_end.issuperset(self._active)
-        is_outage = not holds and condition.writes > 0 and all_faults_are_ending  # no fault explains the lack of writes
+        is_outage = not holds and condition.writes > 0 and not self._has_lasting_fault()
         if (condition.all_nodes or is_outage) and not await self._has_recovered():
             return False
         if is_outage:
@@ -201,10 +207,10 @@ class ConditionalSchedule:
         """Waits for the nodes that do not serve, and returns False if one stays so.
 
         While a fault is still active or may yet be triggered, it returns True at once."""
-        has_faults = self._asked_to_begin or self._injecting or not self._due_to_end.issuperset(self._active)
+        has_faults = self._asked_to_begin or self._injecting or self._has_lasting_fault()
         if self._recovers is None or has_faults:
             return True
-        await self._wait_for(Condition())  # an empty condition only waits for the faults to be healed
+        await self._wait_until_settled()
         return await self._recovers()
 
     async def _begin(self, command: Begin) -> None:
@@ -223,7 +229,7 @@ class ConditionalSchedule:
 
         while await self._wait_until(is_injecting_or_active, RETRY_WAIT_S):
             await self._wait_until(lambda: not self._is_awaited(fault))
-            if is_injecting_or_active():
+            if is_injecting_or_active():  # after a failed attempt it is neither, and the loop waits for a retry
                 return
 
     async def _end(self, command: End, condition: Condition) -> None:
@@ -238,9 +244,13 @@ class ConditionalSchedule:
 
     async def _wait_for_step(self, trigger: str, timeout_s: float | None) -> bool:
         """Waits for the actions so far to end, and returns whether another step of the trigger then fires in time."""
-        await self._wait_for(Condition())
+        await self._wait_until_settled()
         unfired = self._unfired_steps[trigger]
         return unfired > 0 and await self._wait_until(lambda: self._unfired_steps[trigger] < unfired, timeout_s)
+
+    async def _wait_until_settled(self) -> None:
+        """Waits until no fault is being injected or healed."""
+        await self._wait_for(Condition())
 
     async def _wait_for(self, condition: Condition, fault: str = "") -> bool:
         """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout.
@@ -260,8 +270,14 @@ class ConditionalSchedule:
         """Returns whether a fault is being injected, and the schedule has not yet given up waiting for that."""
         return self._world.now() < self._injecting.get(fault, 0)
 
+    def _has_lasting_fault(self) -> bool:
+        return any(fault not in self._due_to_end for fault in self._active)
+
+    def _is_healing(self) -> bool:
+        return any(fault in self._due_to_end for fault in self._active)
+
     def _holds(self, condition: Condition, fault: str) -> bool:
-        if any(map(self._is_awaited, self._injecting)) or not self._due_to_end.isdisjoint(self._active):
+        if any(map(self._is_awaited, self._injecting)) or self._is_healing():
             return False
         if self._stalls.served_share(self._world.now()) < condition.served_share:
             return False

@@ -90,20 +90,27 @@ class RecoveryWait:
         return not self.unrecovered
 
     @property
+    def _can_probe(self) -> bool:
+        """A probe is a copy of a read that has succeeded."""
+        return bool(self._reads)
+
+    @property
     def outage_since_ns(self) -> int | None:
         """When the cluster stopped serving, if that has already lasted for the limit and a probe can confirm it."""
         outage = self.unrecovered.get(CLUSTER)
-        return outage.since_ns if outage is not None and self._reads else None
+        return outage.since_ns if outage is not None and self._can_probe else None
 
     async def after_final_reads(self) -> None:
         """Waits for the nodes that are still silent, if a read or a status poll can show their recovery."""
         self._observe_polls()
         self.unrecovered = {}
-        can_ask = bool(self._reads) or not all(map(_is_up, self._monitor.view().values()))
+        can_ask = self._can_probe or not all(map(_is_up, self._monitor.view().values()))
         if can_ask and self.silences.current():
             await self.without_load(self._wait)
 
     async def ask_every_node(self) -> None:
+        """Sends one probe to each node, and waits for the responses."""
+
         async def ask() -> None:
             self._probe([CLUSTER])
 
@@ -111,7 +118,8 @@ class RecoveryWait:
 
     async def without_load(self, work: Callable[[], Awaitable[None]]) -> None:
         """Lets the clients execute probes during `work`, and nothing else."""
-        idle = self._world.spawn(self._interpreter.run(gen.load(0, None)), name="probes")
+        paused = gen.load(0, None)  # a rate of 0, which keeps the interpreter running without operations
+        idle = self._world.spawn(self._interpreter.run(paused), name="probes")
         try:
             await self._world.sleep(POLL_INTERVAL_S)
             await work()
@@ -152,8 +160,10 @@ class RecoveryWait:
         return {node: silence for node, silence in self.silences.current().items() if silence.since_ns <= time_ns}
 
     def _probe(self, silent: Collection[str]) -> None:
-        """Sends a read to each silent node. The key changes, because one shard may be down while others work."""
-        if not self._reads:
+        """Sends a read to each silent node, or to all nodes if CLUSTER is silent.
+
+        The key changes, because one shard may be down while others work."""
+        if not self._can_probe:
             return
         newest_first = list(reversed(self._reads))
         key = newest_first[next(self._probes) % len(newest_first)]
@@ -180,7 +190,8 @@ class RecoveryWait:
             self._invocations[event.process] = event
             return
         invoke = self._invocations.pop(event.process, event)
-        if event.type is EventType.OK and is_read_only(invoke.f, invoke.value, invoke.read) and invoke.f != "catch-up":
+        is_read = is_read_only(invoke.f, invoke.value, invoke.read) and invoke.f != "catch-up"  # that replays a watch
+        if event.type is EventType.OK and is_read:
             for key in read_keys(invoke):
                 self._reads.pop(key, None)  # so that the key moves to the end
                 self._reads[key] = invoke

@@ -7,7 +7,7 @@ the offsets that were possible in it. One reading can have several true times, f
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
@@ -77,7 +77,9 @@ class Clock:
         return datetime.fromtimestamp(min(max(self.base_ns or 0, 0) // NS, 2**33), UTC).year
 
     def true_times(self, reading: int, resolution: int) -> list[Range]:
-        """Returns the periods in which the clock may have shown `reading`, in order."""
+        """Returns the periods in which the clock may have shown `reading`, in order. All times are run times in ns.
+
+        A reading is the true time plus an offset from `low` to `high`, rounded down to its `resolution`."""
         found = []
         for begin, end, low, high in (*self._buckets.get(reading // _BUCKET_NS, ()), *self._buckets.get(None, ())):
             earliest, latest = max(begin, reading - high), min(end, reading + resolution - low)
@@ -93,6 +95,7 @@ class Clock:
         buckets: dict[int | None, list[_Alternative]] = {}
         for begin, end, offsets in self.pieces:
             for low, high in offsets:
+                # A timestamp in whole seconds may be up to one second earlier than the clock.
                 keys = range((begin + low - NS) // _BUCKET_NS, (end + high) // _BUCKET_NS + 1)
                 is_too_wide = keys.stop - keys.start > _MAX_BUCKETS
                 for key in [None] if is_too_wide else keys:
@@ -125,7 +128,7 @@ def node_clock(
     drifts = node in mapping(run.get("clock_rates"))
     differs = drifts or not backend.shares_clock  # from the harness's clock, even without a fault
     polls = _polled_offsets(node, statuses, skews, end_ns) if differs else []
-    # Each source is one reason for an offset: none, a clock fault, or the difference that the polls measured.
+    # The first source is a correct clock. Each clock fault adds one, and so does what the polls measured.
     sources = [[whole_run]] + [list(_injected(fault, whole_run.end)) for fault in skews]
     if polls:
         constant = median_low(offset for _, offset in polls)
@@ -140,7 +143,7 @@ def _injected(fault: Fault, end_ns: int) -> Iterator[Piece]:
     once per `period_s`. Outside the period in which the fault was surely active, the clock may also be correct."""
     value, begin, end = fault.details, fault.from_ns, fault.to_ns(end_ns)
     offset, step, period = (_nanoseconds(value.get(name)) for name in ("offset_s", "step_s", "period_s"))
-    sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)
+    sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)  # else never surely active
     # A drift is divided into pieces, because its possible offset grows over time.
     piece_ns = max(NS, (end - begin) // MAX_DRIFT_PIECES) if step else UNBOUNDED_NS
     edges = sorted({sure_begin, sure_end, end, *range(begin, end, piece_ns)})
@@ -191,7 +194,9 @@ def _sum(sources: Sequence[Sequence[Piece]]) -> list[Piece]:
     edges = sorted({time for piece in chain.from_iterable(sources) for time in (piece.begin, piece.end)})
     totals: list[list[Range]] = [[_CORRECT] for _ in edges[1:]]  # the offsets between each two edges
     for piece in chain.from_iterable(sources):
-        for position in range(bisect_right(edges, piece.begin) - 1, bisect_right(edges, piece.end) - 1):
+        for position in range(bisect_left(edges, piece.begin), bisect_left(edges, piece.end)):
             sums = sorted({(low + a, high + b) for low, high in totals[position] for a, b in piece.offsets})
-            totals[position] = sums if len(sums) <= MAX_OFFSETS else [(sums[0][0], max(high for _, high in sums))]
+            if len(sums) > MAX_OFFSETS:  # one range that covers them all
+                sums = [(min(low for low, _ in sums), max(high for _, high in sums))]
+            totals[position] = sums
     return [Piece(begin, end, offsets) for (begin, end), offsets in zip(pairwise(edges), totals, strict=True)]
