@@ -20,8 +20,10 @@ from raftstorm.harness.shell.client_faults import has_lost_forwarder
 from raftstorm.harness.shell.disk_faults import STATUS, describe_unsupported_calls, request_disk
 from raftstorm.harness.shell.execution import FaultError
 
-INTERVAL_NS: Final = 10_000_000_000
-"""The time between checks. Each starts a program on every node, and makes several requests to the container engine."""
+INTERVAL_NS: Final = 2_000_000_000
+"""The time between checks. What happened after the last good check does not count against the system."""
+PROBE_INTERVAL_NS: Final = 10_000_000_000
+"""The time between the checks that also start a program on every node, to find a helper that hangs."""
 HUNG_AFTER_S: Final = 25.0
 """A disk process that takes longer to respond has hung. The request's own timeout is longer, and its error would not
 distinguish a hang from a broken connection."""
@@ -35,26 +37,29 @@ class AccidentDetector:
         self._cluster = cluster
         self._now = now
         self._faulty_disks = faulty_disks
-        self._intact_ns = now()
-        """The last time at which all helpers are known to have worked."""
+        self._intact_ns = self._probed_ns = now()
+        """When the last good check began, and the last probe."""
         self.accident: Accident | None = None
 
     async def poll(self) -> None:
         if self._now() > self._intact_ns + INTERVAL_NS:
-            await self.check()
+            await self.check(probe=self._now() > self._probed_ns + PROBE_INTERVAL_NS)
 
-    async def check(self) -> None:
+    async def check(self, *, probe: bool = True) -> None:
+        """With `probe`, it also runs a command on each node that has helpers."""
         if self.accident is not None:
             return
-        began_ns = self._now()
+        began_ns, intact_ns = self._now(), self._intact_ns
         try:
             if isinstance(self._cluster, HasHelpers):
                 await self._cluster.check_helpers()
-            for failure in await asyncio.gather(*map(self._probe, self._cluster.nodes)):
-                if failure is not None:
-                    raise failure
+            if probe:  # what only a probe finds may have begun right after the previous one
+                intact_ns, self._probed_ns = self._probed_ns, began_ns
+                for failure in await asyncio.gather(*map(self._probe, self._cluster.nodes)):
+                    if failure is not None:
+                        raise failure
         except HelperFailed as error:
-            self.accident = Accident(self._intact_ns, error.disk_of)
+            self.accident = Accident(intact_ns, error.disk_of)
             raise
         self._intact_ns = began_ns
 

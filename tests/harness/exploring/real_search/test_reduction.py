@@ -283,7 +283,9 @@ def test_a_loss_in_a_power_failure_gets_its_own_schedule_beside_one_at_a_failove
 
     class Both(Search):
         def with_failures(self, outcome, trial):
-            self.bugs = [in_power_failure if any(f.cuts_power for f in trial.script.faults) else at_failover]
+            """A run shows only the loss that comes first."""
+            episodes, bugs = split_episodes(trial.script), (in_power_failure, at_failover)
+            self.bugs = [bug for episode in episodes for bug in bugs if bug.is_triggered(episode)][:1]
             return super().with_failures(outcome, trial)
 
     entries = Both(tmp_path / "search", [], minutes=30).entries
