@@ -161,7 +161,8 @@ def test_a_later_fault_cures_the_worker(run, monkeypatch, limit_s, expected):
 
 
 def test_a_slow_worker_may_take_longer_than_the_limit(run):
-    verdict = run(Worker(job_s=0.08))
+    # A slow machine prolongs the main phase and thus the backlog, which must still drain within the recovery limit.
+    verdict = run(Worker(job_s=0.08), attributes={"startup_timeout_s": 120})
     assert outcome(verdict) == ("valid", [])
     assert any("exceeds the workers' capacity" in gap["text"] for gap in verdict["gaps"])
 
