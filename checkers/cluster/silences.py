@@ -100,7 +100,7 @@ class Silences:
                 self._up_early.discard(node)
 
     def restart(self, time_ns: int) -> None:
-        """Lets all silences begin anew, because a fault or a hook has just acted on the nodes."""
+        """Restarts the timing of all silences, because a fault or a hook has just acted on the nodes."""
         for silences in (self._requests, self._polls):
             silences.update({node: Silence(time_ns, time_ns) for node in silences})
 

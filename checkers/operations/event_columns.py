@@ -154,7 +154,7 @@ class Values:
         """Compares the values in two sets of rows, element by element."""
         first = self.first[left]
         mask: Mask = (first == self.first[right]) & (self.second[left] == self.second[right])
-        rest = np.flatnonzero(mask & (first == OTHER))  # here the arrays say nothing, so compare the objects
+        rest = np.flatnonzero(mask & (first == OTHER))  # the arrays lack these values, so compare the objects
         pairs = zip(left[rest].tolist(), right[rest].tolist(), strict=True)
         mask[rest] = [self._object(one) == self._object(other) for one, other in pairs]
         return mask

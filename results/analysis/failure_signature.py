@@ -237,7 +237,7 @@ class FailureGroup:
     def is_same(self, other: FailureGroup) -> bool:
         """Like `matches`, but stricter, for the runs of one night.
 
-        A failure with a trigger comes from a search, which has already told its bugs apart. Its key must be equal."""
+        A failure with a trigger comes from a search, which has already separated its bugs. Its key must be equal."""
         if self.primary.trigger or other.primary.trigger:
             return self.primary.group_key == other.primary.group_key
         return self.primary.pattern == other.primary.pattern and self.matches(other)

@@ -107,8 +107,8 @@ class Observer:
             now = time.monotonic()
             await self._inspect()
             if startup.done or now - began > TIMEOUT_S:
-                patience_s = TIMEOUT_S if self._is_guess_weak or self._working_ports() else LONG_TIMEOUT_S
-                await self._probe_ports(elsewhere=now - began > patience_s)
+                limit_s = TIMEOUT_S if self._is_guess_weak or self._working_ports() else LONG_TIMEOUT_S
+                await self._probe_ports(elsewhere=now - began > limit_s)
             if not startup.done:
                 startup_done_since = now
             if not self._working_ports():

@@ -96,7 +96,7 @@ class ClientThread:
 MAX_OBJECTS: Final = 2000
 _CODE: Final = (ModuleType, type, FunctionType, BuiltinFunctionType)
 _OPAQUE: Final = (*_CODE, FrameType, Logger, asyncio.AbstractEventLoop)
-"""These refer to much of the process, and say nothing about the client."""
+"""These refer to much of the process, most of which the client does not use."""
 _OWN_PACKAGE: Final = __name__.partition(".")[0]
 
 
