@@ -4,13 +4,9 @@ One bug usually trips several checkers. A `Failure` is the signature of one such
 or time, so it can be compared across runs. A `FailureGroup` holds all symptoms of one bug, and is what users see as
 "one failure".
 
-Signatures are compared in several ways, because runs and releases differ in what they know about a failure:
-
-    symptom       what went wrong, with synonymous kinds of anomaly taken as one
-    name_key      the violated invariant or else the kind of anomaly, with the crash site and the trigger
-    group_key     `name_key` and the `--expected` pattern, which together identify a bug
-    has_name_of   like equal `name_key`s, but an unknown site or trigger matches any
-    may_be        the same checker and kind of anomaly, where an unknown invariant, site or trigger matches any
+A failure's *name* is the invariant that it violates or, if that is unknown, its workload and kind of anomaly. In one
+run, failures are compared exactly, by `group_key`. Runs and releases differ in what they know about a failure, so the
+methods that compare across them let an empty field match any value.
 
 A `run` argument is the content of run.json, of which only the system's name is used.
 """
@@ -18,7 +14,6 @@ A `run` argument is the content of run.json, of which only the system's name is 
 from __future__ import annotations
 
 import re
-from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
@@ -93,13 +88,13 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
 
     def may_be(self, other: Failure) -> bool:
-        """Compares two signatures, treating an unknown root cause as compatible with any other."""
+        """Returns True if one checker reported both as the same kind of anomaly, and no known detail differs."""
         report_of = attrgetter("system", "workload", "checker", "kind")
         is_same_report = report_of(self) == report_of(other)
         return is_same_report and _agree(self.rule, other.rule) and self._details_agree(other)
 
     def has_name_of(self, other: Failure) -> bool:
-        """Compares `name_key`, treating an unknown crash site or trigger as compatible with any other."""
+        """Returns True if both have the same name, whichever checkers reported them, and no known detail differs."""
         return self._name == other._name and self._details_agree(other)
 
     def _details_agree(self, other: Failure) -> bool:
@@ -119,7 +114,7 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     @property
     def name_key(self) -> tuple[str, ...]:
-        """The root cause, or else the kind of anomaly, regardless of the checker."""
+        """The name, with the crash site and the trigger if they are known."""
         return (*self._name, *filter(None, (self.site, self.trigger)))
 
     @property
@@ -128,12 +123,25 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     @property
     def group_key(self) -> tuple[str, ...]:
-        """The key that identifies a bug."""
+        """Identifies a bug. An expected failure never has the key of an unexpected one."""
         return (*self.name_key, self.pattern) if self.pattern else self.name_key
 
     def __str__(self) -> str:
         what = f"{invariant_title(self.rule)} ({self.kind})" if self.rule else self.kind
         return f"{what}, {self.workload or self.checker}"
+
+
+def _agree(one: str, other: str) -> bool:
+    """Returns True if two fields are equal, or if either is unknown."""
+    return one == other or not one or not other
+
+
+def _triggers_agree(one: str, other: str) -> bool:
+    if _agree(one, other) or UNKNOWN in (one, other):
+        return True
+    # For a network or process fault, earlier releases stored a term that is no class, such as "failover". So that
+    # class agrees with any such term.
+    return {one, other}.intersection(CLASSES) == {NETWORK_OR_PROCESS}
 
 
 class Harm(IntEnum):
@@ -164,19 +172,6 @@ class Severity(NamedTuple):
 
 def severity(failure: Failure, circumstance: str = "", *, is_exotic: bool = False) -> Severity:
     return Severity(is_exotic, harm_of(failure), RARITY.get(circumstance, RARITY[NETWORK_OR_PROCESS]))
-
-
-def _agree(one: str, other: str) -> bool:
-    """Returns True if two fields are equal, or if either is unknown."""
-    return one == other or not one or not other
-
-
-def _triggers_agree(one: str, other: str) -> bool:
-    if _agree(one, other) or UNKNOWN in (one, other):
-        return True
-    # For a network or process fault, earlier releases stored a term that is no class, such as "failover". So that
-    # class agrees with any such term.
-    return {one, other}.intersection(CLASSES) == {NETWORK_OR_PROCESS}
 
 
 class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
@@ -259,6 +254,9 @@ def failure_title(signature: Failure) -> str:
     return plain(signature.kind, 60).replace("-", " ") + trigger
 
 
+# Reading the symptoms from a verdict
+
+
 def failure(system: str, anomaly: StoredAnomaly, rule: str = "") -> Failure:
     """Returns the signature of an anomaly from verdict.json, where checkers are named "workload: checker"."""
     workload, _, name = plain(anomaly.checker, 200).rpartition(": ")
@@ -286,136 +284,6 @@ def _is_within(line: int, exit_details: Mapping[str, Any]) -> bool:
     return first <= line <= last
 
 
-def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureGroup]:
-    """Groups the anomalies of one run by root cause, or else by shared operations and circumstances.
-
-    Expected failures come last."""
-    by_pattern: dict[str, list[_Anomaly]] = {"": []}
-    for anomaly in _anomalies(run, decode_verdict(verdict)):
-        by_pattern.setdefault(anomaly.observed.failure.pattern, []).append(anomaly)
-    return [group for anomalies in by_pattern.values() for group in _group(anomalies)]
-
-
-def _group(anomalies: Sequence[_Anomaly]) -> list[FailureGroup]:
-    explained = [FailureGroup((each.observed,)) for each in anomalies if each.observed.failure.rule]
-    unexplained = [each for each in anomalies if not each.observed.failure.rule]
-    # Anomalies in values are easier to understand than anomalies in log indexes, so they name a group.
-    unexplained.sort(key=lambda each: each.observed.failure.checker in INDEX_CHECKERS)
-    components = _connected([each.operations for each in unexplained], [each.circumstance for each in unexplained])
-    connected = [FailureGroup(tuple(unexplained[index].observed for index in part)) for part in components]
-    return _fold_consequences(merge_groups([*explained, *connected]))
-
-
-def is_stall(symptom: Failure) -> bool:
-    """Returns True if the simulator found that the cluster made no progress."""
-    return symptom.checker == SIMULATION and symptom.kind == "liveness"
-
-
-def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
-    """Folds the stalls and failed final checks of one run into its crash, or else into its first stall.
-
-    A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
-    stalls = [group for group in groups if is_stall(group.primary)]
-    crashes = [group for group in groups if group.primary.rule == CRASH]
-    if not crashes and not stalls:
-        return [*groups]
-    root = crashes[0] if crashes else stalls[0]
-    later = [group for group in groups if group in stalls or group.primary.kind == "quiescence"]  # a final check
-    folded = [group for group in later if group is not root and group.primary.pattern == root.primary.pattern]
-    return [combine_groups([root, *folded]) if group is root else group for group in groups if group not in folded]
-
-
-def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
-    """Returns a group with all the symptoms, named after the first."""
-    evidence: dict[Failure, ObservedFailure] = {}
-    for group in groups:
-        for observed in group.evidence:
-            evidence.setdefault(observed.failure, observed)
-    return FailureGroup(tuple(evidence.values()))
-
-
-def _connected(counterexamples: Sequence[Sequence[int]], circumstances: Sequence[str]) -> Iterator[list[int]]:
-    """Yields the indexes of counterexamples that overlap or share a circumstance, directly or through others.
-
-    Two overlap if one contains the other's last operation, which is the one that went wrong. The earlier operations are
-    only witnesses: one acknowledged write can be the witness for two unrelated bugs.
-    """
-    ending_with = {max(operations): index for index, operations in enumerate(counterexamples) if operations}
-    neighbours = defaultdict(set)
-    for index, operations in enumerate(counterexamples):
-        linked = [ending_with[operation] for operation in operations if operation in ending_with]
-        if circumstances[index]:
-            linked.append(circumstances.index(circumstances[index]))  # the first with the same circumstance
-        for other in linked:
-            neighbours[index].add(other)
-            neighbours[other].add(index)
-    visited: set[int] = set()
-    for start in range(len(counterexamples)):
-        if start not in visited:
-            visited.add(start)
-            component = [start]
-            for index in component:  # a breadth-first search, in which the list grows
-                component.extend(neighbours[index] - visited)
-                visited |= neighbours[index]
-            yield sorted(component)
-
-
-def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
-    """Merges the groups with the same key, in order of first appearance.
-
-    A group without a violated invariant is dropped if another has all its symptoms. It stays if a search has listed it
-    as a bug of its own, or if it has a cause and the other has none. Groups that merely share a symptom stay separate:
-    stale reads and lost writes both make log indexes go back.
-    """
-    by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
-    for group in groups:
-        by_key.setdefault(group.primary.group_key, []).append(group)
-    merged = [*map(combine_groups, by_key.values())]
-    for group in [group for group in reversed(merged) if not group.primary.rule]:
-        if any(_subsumes(other, group) for other in merged if other is not group):
-            merged.remove(group)
-    return merged
-
-
-def _subsumes(one: FailureGroup, other: FailureGroup) -> bool:
-    would_lose_cause = other.cause and not one.cause
-    return one.is_same(other) and all(map(one.includes, other.symptoms)) and not would_lose_cause
-
-
-def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
-    """Converts the groups of one run to the list of symptoms that journals store."""
-    symptoms = []
-    for number, group in enumerate(groups, start=1):
-        for position, observed in enumerate(group.evidence):
-            kept = observed if position == 0 else msgspec.structs.replace(observed, cause="", events=())
-            symptoms.append(msgspec.structs.replace(kept, group=number))
-    return tuple(symptoms)
-
-
-def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
-    """Undoes `flatten_groups`.
-
-    Earlier releases stored no group numbers, so those symptoms are grouped by signature. They also stored consequences
-    as failures of their own, which are folded here."""
-    groups: dict[object, list[ObservedFailure]] = {}
-    for observed in symptoms:
-        groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
-    return _fold_consequences([FailureGroup(tuple(evidence)) for evidence in groups.values()])
-
-
-def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failure, list[str]]:
-    """Maps each symptom of a stored run to the texts of all its anomalies, clearest first."""
-    texts: dict[Failure, list[str]] = {}
-    for observed, *_ in _anomalies(run, decode_verdict(verdict)):
-        texts.setdefault(observed.failure, []).append(observed.text)
-    return texts
-
-
-def signatures(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[int, Failure]:
-    """Maps the position of each anomaly in a verdict to its signature."""
-    return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
-
-
 class _Anomaly(NamedTuple):
     observed: ObservedFailure
     operations: list[int]
@@ -436,7 +304,8 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
         if cause.rule == CRASH and position in sites:
             cannot_restart = cause.circumstance == CANNOT_RESTART
             signature = msgspec.structs.replace(signature, site=sites[position], cannot_restart=cannot_restart)
-        text, brief = plain(anomaly.text, 1200), brief_text(anomaly) + amount_of(anomaly, verdict, cause)
+        text = plain(anomaly.text, 1200)
+        brief = brief_text(anomaly) + amount_of(anomaly, verdict, cause)
         explanation = _explanation(cause, position)
         observed = ObservedFailure(
             signature,
@@ -470,14 +339,158 @@ def amount_of(anomaly: StoredAnomaly, verdict: StoredVerdict, cause: Cause | Non
 
 
 def _explanation(cause: Cause, position: int) -> str:
-    """Returns the text of a cause for one of its anomalies.
+    """Returns the first sentences of a cause, if they apply to the anomaly at this position.
 
-    An unknown cause has a text only for its clearest anomaly, and only if it lists events that led to that."""
-    if not cause.is_known and not (cause.account and position == cause.anomalies[0]):
+    A known cause applies to all its anomalies. An unknown one can only list the events before its clearest anomaly."""
+    applies = cause.is_known or (cause.account and position == cause.anomalies[0])
+    if not applies:
         return ""
     return plain(cause.text if cause.brief == cause.claims else "".join(claim.text for claim in cause.brief), 4000)
+
+
+def signatures(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[int, Failure]:
+    """Maps the position of each anomaly in a verdict to its signature."""
+    return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
+
+
+def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failure, list[str]]:
+    """Maps each symptom of a stored run to the texts of all its anomalies, clearest first."""
+    texts: dict[Failure, list[str]] = {}
+    for anomaly in _anomalies(run, decode_verdict(verdict)):
+        texts.setdefault(anomaly.observed.failure, []).append(anomaly.observed.text)
+    return texts
 
 
 def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Failure, str]:
     """Maps each symptom whose root cause is known to its explanation."""
     return {observed.failure: observed.cause for observed, *_ in _anomalies(run, verdict) if observed.cause}
+
+
+# Grouping the symptoms by bug
+
+
+def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureGroup]:
+    """Groups the anomalies of one run by root cause, or else by shared operations and circumstances.
+
+    Expected failures come last."""
+    by_pattern: dict[str, list[_Anomaly]] = {"": []}
+    for anomaly in _anomalies(run, decode_verdict(verdict)):
+        by_pattern.setdefault(anomaly.observed.failure.pattern, []).append(anomaly)
+    return [group for anomalies in by_pattern.values() for group in _group(anomalies)]
+
+
+def _group(anomalies: Sequence[_Anomaly]) -> list[FailureGroup]:
+    """Groups the anomalies by their violated invariant, and those without one by how they are related."""
+    groups = [FailureGroup((anomaly.observed,)) for anomaly in anomalies if anomaly.observed.failure.rule]
+    unexplained = [anomaly for anomaly in anomalies if not anomaly.observed.failure.rule]
+    # Anomalies in values are easier to understand than anomalies in log indexes, so they come first and name a group.
+    unexplained.sort(key=lambda anomaly: anomaly.observed.failure.checker in INDEX_CHECKERS)
+    for component in _connected_components(_related(unexplained)):
+        symptoms = tuple(unexplained[index].observed for index in component)
+        groups.append(FailureGroup(symptoms))
+    return _fold_consequences(merge_groups(groups))
+
+
+def _related(anomalies: Sequence[_Anomaly]) -> list[set[int]]:
+    """Returns a graph in which the anomalies that share a circumstance or a wrong operation are neighbours.
+
+    The last operation of an anomaly is the one that went wrong. Sharing only an earlier one means nothing, because one
+    acknowledged write can be the witness for two unrelated bugs."""
+    ending_with = {max(anomaly.operations): index for index, anomaly in enumerate(anomalies) if anomaly.operations}
+    first_with_circumstance: dict[str, int] = {}
+    neighbours: list[set[int]] = [set() for _ in anomalies]
+    for index, anomaly in enumerate(anomalies):
+        linked = [ending_with[operation] for operation in anomaly.operations if operation in ending_with]
+        if anomaly.circumstance:
+            linked.append(first_with_circumstance.setdefault(anomaly.circumstance, index))
+        for other in linked:
+            neighbours[index].add(other)
+            neighbours[other].add(index)
+    return neighbours
+
+
+def _connected_components(neighbours: Sequence[set[int]]) -> Iterator[list[int]]:
+    visited: set[int] = set()
+    for start in range(len(neighbours)):
+        if start not in visited:
+            visited.add(start)
+            component = [start]
+            for index in component:  # a breadth-first search, in which the list grows
+                component.extend(neighbours[index] - visited)
+                visited |= neighbours[index]
+            yield sorted(component)
+
+
+def is_stall(symptom: Failure) -> bool:
+    """Returns True if the simulator found that the cluster made no progress."""
+    return symptom.checker == SIMULATION and symptom.kind == "liveness"
+
+
+def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
+    """Folds the stalls and failed final checks of one run into its crash, or else into its first stall.
+
+    A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
+    stalls = [group for group in groups if is_stall(group.primary)]
+    crashes = [group for group in groups if group.primary.rule == CRASH]
+    if not crashes and not stalls:
+        return [*groups]
+    root = crashes[0] if crashes else stalls[0]
+
+    def is_consequence(group: FailureGroup) -> bool:
+        if group is root or group.primary.pattern != root.primary.pattern:
+            return False
+        return is_stall(group.primary) or group.primary.kind == "quiescence"  # the kind of a failed final check
+
+    combined = combine_groups([root, *filter(is_consequence, groups)])
+    return [combined if group is root else group for group in groups if not is_consequence(group)]
+
+
+def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
+    """Returns a group with all the symptoms, named after the first."""
+    evidence: dict[Failure, ObservedFailure] = {}
+    for group in groups:
+        for observed in group.evidence:
+            evidence.setdefault(observed.failure, observed)
+    return FailureGroup(tuple(evidence.values()))
+
+
+def merge_groups(groups: Iterable[FailureGroup]) -> list[FailureGroup]:
+    """Merges the groups with the same key, in order of first appearance.
+
+    A group without a violated invariant is dropped if another makes it redundant."""
+    by_key: dict[tuple[str, ...], list[FailureGroup]] = {}
+    for group in groups:
+        by_key.setdefault(group.primary.group_key, []).append(group)
+    merged = [*map(combine_groups, by_key.values())]
+    for group in [group for group in reversed(merged) if not group.primary.rule]:
+        if any(_makes_redundant(other, group) for other in merged if other is not group):
+            merged.remove(group)
+    return merged
+
+
+def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
+    if dropped.cause and not kept.cause:
+        return False
+    # Sharing some symptoms is not enough: stale reads and lost writes both make log indexes go back.
+    return kept.is_same(dropped) and all(kept.includes(symptom) for symptom in dropped.symptoms)
+
+
+def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:
+    """Converts the groups of one run to the list of symptoms that journals store."""
+    symptoms = []
+    for number, group in enumerate(groups, start=1):
+        for position, observed in enumerate(group.evidence):
+            kept = observed if position == 0 else msgspec.structs.replace(observed, cause="", events=())
+            symptoms.append(msgspec.structs.replace(kept, group=number))
+    return tuple(symptoms)
+
+
+def restore_groups(symptoms: Iterable[ObservedFailure]) -> list[FailureGroup]:
+    """Undoes `flatten_groups`.
+
+    Earlier releases stored no group numbers, so those symptoms are grouped by signature. They also stored consequences
+    as failures of their own, which are folded here."""
+    groups: dict[object, list[ObservedFailure]] = {}
+    for observed in symptoms:
+        groups.setdefault(observed.group or observed.failure.group_key, []).append(observed)
+    return _fold_consequences([FailureGroup(tuple(evidence)) for evidence in groups.values()])

@@ -1,6 +1,6 @@
 """The terms for what an anomaly came after.
 
-cause/expected.py gives each anomaly a list of such terms, which are called its circumstances here. The list has the
+cause/preceding_faults.py gives each anomaly a list of such terms, which are called its circumstances. The list has the
 kinds of fault that may have caused it, such as "kill", and general terms, such as "failover". A pattern of `--expected`
 may name any of them, as in "lost after a failover".
 

@@ -194,20 +194,23 @@ class RunModel:
         return {}
 
     def about(self, operations: Iterable[Operation]) -> Self:
-        """Returns the model of the one group that holds these operations, without the other groups' operations.
-
-        If there is no such group, it returns this model. But if only one group is known and it may not hold their
-        keys, it returns a model of the empty group UNLOCATED, so that the known group's leaders are not blamed."""
+        """Returns the model of the one group that holds these operations, or this model if there is no such group."""
         is_sharded = "" not in self.groups
-        names = self.groups_of(operations) if is_sharded else set()
-        if len(self.groups) == 1 and names - {*self.groups}:
-            return self._by_group.setdefault(UNLOCATED, replace(self, group_name=UNLOCATED))
-        if len(self.groups) == 1 or len(names) != 1 or not names <= self.groups.keys():
+        if not is_sharded:
             return self
-        (name,) = names
+        names = self.groups_of(operations)
+        are_all_known = names <= self.groups.keys()
+        if len(self.groups) == 1:
+            if are_all_known:
+                return self
+            # The only known group may not hold these keys. An empty group keeps its leaders from being blamed.
+            return self._by_group.setdefault(UNLOCATED, replace(self, group_name=UNLOCATED))
+        return self._model_of_group(names.pop()) if len(names) == 1 and are_all_known else self
+
+    def _model_of_group(self, name: str) -> Self:
         if name not in self._by_group:
-            own = [operation for operation in self.operations if name in self.groups_of([operation])]
-            self._by_group[name] = replace(self, operations=own, group_name=name, whole=self)
+            operations = [operation for operation in self.operations if name in self.groups_of([operation])]
+            self._by_group[name] = replace(self, operations=operations, group_name=name, whole=self)
         return self._by_group[name]
 
     def clock(self, node: str | None, log: str = "") -> Clock:

@@ -7,7 +7,8 @@ import pytest
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import decode
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.expected import with_circumstances, with_expected
+from raftstorm.results.analysis.cause.expected import with_expected
+from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.expected_patterns import (
     matching_pattern,
     narrowest_pattern,

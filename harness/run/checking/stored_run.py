@@ -47,7 +47,8 @@ from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.replica_comparison import compare_states
 from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.expected import with_circumstances, with_expected
+from raftstorm.results.analysis.cause.expected import with_expected
+from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError

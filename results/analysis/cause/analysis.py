@@ -7,8 +7,7 @@ Each anomaly gets the first of these explanations that applies:
 3. The events that are related to it (ties.py), or else the statement that its cause is not known.
 
 Outages and stalled work are explained separately. An anomaly is identified by its position in verdict.json, and a
-cause is worded for its clearest anomaly. `evidence` covers the whole run, and `model` is that evidence narrowed to the
-replication group of one anomaly.
+cause is worded for its clearest anomaly. `evidence.about(operations)` narrows the evidence to their shard.
 """
 
 from __future__ import annotations
@@ -35,6 +34,7 @@ from raftstorm.results.analysis.cause.circumstances import (
     disagreement,
     find_circumstance,
 )
+from raftstorm.results.analysis.cause.crash_timeline import crash_time
 from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
@@ -74,7 +74,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     response_of_another_command,
 )
 from raftstorm.results.analysis.cause.missed_writes import find_miss, lost_additions
-from raftstorm.results.analysis.cause.node_failures import crash_cause, crash_time, outage_cause
+from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
 from raftstorm.results.analysis.cause.stalled_work import stall_cause
 from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
@@ -100,7 +100,7 @@ RULES: Final[Sequence[Rule]] = (
 """Each rule examines one operation of an anomaly. All are conclusive, so the first match wins."""
 OUTAGE_CAUSES: Final = {NO_RECOVERY: outage_cause, STUCK_NODE: outage_cause, STALLED: stall_cause}
 
-SPREADING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
+CORRUPTING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
 """Violations that corrupt state, and can therefore explain any other anomaly. A correct cluster survives a crash."""
 LISTED_LAST: Final = {TWO_LEADERS: 1, LAGGING_NODE: 2}
 """The sort order of circumstances that name no fault. All others have 0 and come first, because they say more."""
@@ -121,22 +121,69 @@ def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[in
     """Returns the causes of a verdict's anomalies, the most important first.
 
     `stale` has the event indexes of the run's stale reads."""
-    outages = [position for position, each in enumerate(anomalies) if each.kind in OUTAGE_CAUSES]
-    remaining = [position for position in range(len(anomalies)) if position not in outages]
-    by_invariant: dict[str, Causes] = {}
+    positions = [position for position, anomaly in enumerate(anomalies) if anomaly.kind not in OUTAGE_CAUSES]
+    violations = _Violations(anomalies, evidence, positions)
     for explain in (from_simulator, _RuleSearch(evidence).explain, from_node_checkers):
-        unexplained = []
-        for position in remaining:
-            if found := explain(anomalies[position]):
-                by_invariant.setdefault(found.rule, {})[position] = found
-            else:
-                unexplained.append(position)
-        remaining = _attribute_to_violations(unexplained, anomalies, by_invariant)
-    ranks = _ranks(anomalies, evidence)
-    ordered = sorted(by_invariant, key=lambda rule: (ranks.get(rule, _Rank.INFERRED), -len(by_invariant[rule])))
-    violations = [each for rule in ordered for each in _violations(rule, by_invariant[rule], anomalies, evidence)]
-    unrecovered = [OUTAGE_CAUSES[anomalies[each].kind](each, anomalies[each], evidence) for each in outages]
-    return [*violations, *_other_causes(remaining, anomalies, evidence, stale), *unrecovered]
+        violations.explain_with(explain)
+        violations.add_consequences()
+    result = violations.causes() + _other_causes(violations.unexplained, anomalies, evidence, stale)
+    for position, anomaly in enumerate(anomalies):
+        if explain_outage := OUTAGE_CAUSES.get(anomaly.kind):
+            result.append(explain_outage(position, anomaly, evidence))
+    return result
+
+
+# Violated invariants
+
+
+class _Violations:
+    """Assigns anomalies to the invariants whose violation explains them."""
+
+    def __init__(self, anomalies: Sequence[StoredAnomaly], evidence: Evidence, positions: Sequence[int]) -> None:
+        self._anomalies = anomalies
+        self._evidence = evidence
+        self._by_invariant: dict[str, Causes] = {}
+        self.unexplained = set(positions)
+
+    def explain_with(self, explain: Callable[[StoredAnomaly], Cause | None]) -> None:
+        for position in sorted(self.unexplained):
+            if violation := explain(self._anomalies[position]):
+                self._assign(position, violation)
+
+    def add_consequences(self) -> None:
+        """Assigns further anomalies to a violation that corrupts state, or that explains others of their kind."""
+        for explained in sorted(self._by_invariant.values(), key=len, reverse=True):
+            violation = next(iter(explained.values()))
+            kinds = {self._anomalies[position].kind for position in explained}
+            for position in sorted(self.unexplained):
+                if violation.rule in CORRUPTING or self._anomalies[position].kind in kinds:
+                    self._assign(position, violation)
+
+    def _assign(self, position: int, violation: Cause) -> None:
+        self._by_invariant.setdefault(violation.rule, {})[position] = violation
+        self.unexplained.remove(position)
+
+    def causes(self) -> list[Cause]:
+        """Returns the causes by rank, and within a rank those with the most anomalies first."""
+        ranks = _ranks(self._anomalies, self._evidence)
+        sizes = {invariant: len(explained) for invariant, explained in self._by_invariant.items()}
+        invariants = sorted(sizes, key=lambda invariant: (ranks.get(invariant, _Rank.INFERRED), -sizes[invariant]))
+        return [self._with_details(merged) for invariant in invariants for merged in self._merged(invariant)]
+
+    def _merged(self, invariant: str) -> list[Cause]:
+        """Returns one cause for all anomalies of an invariant, except that each crash site gets its own."""
+        sites = crash_sites(self._anomalies)
+        by_site: dict[str, Causes] = {}
+        for position, violation in self._by_invariant[invariant].items():
+            by_site.setdefault(sites.get(position, ""), {})[position] = violation
+        return [_merge(same_site, self._anomalies) for same_site in by_site.values()]
+
+    def _with_details(self, violation: Cause) -> Cause:
+        if violation.rule == CRASH:
+            return crash_cause(violation, self._anomalies, self._evidence)
+        if self._evidence.traces:  # the cause already says what the nodes did
+            return violation
+        return _with_context_of_clearest(violation, self._anomalies, self._evidence)
 
 
 class _RuleSearch:
@@ -162,23 +209,6 @@ class _RuleSearch:
         return aborted_but_applied(anomaly.kind, operations)
 
 
-def _attribute_to_violations(
-    positions: list[int], anomalies: Sequence[StoredAnomaly], by_invariant: Mapping[str, Causes]
-) -> list[int]:
-    """Adds unexplained anomalies to `by_invariant`, and returns the positions of those that remain.
-
-    An anomaly is attributed to a violation that corrupts state, or that explains another anomaly of its kind."""
-    for rule in sorted(by_invariant, key=lambda rule: -len(by_invariant[rule])):
-        explained = by_invariant[rule]
-        first_cause = next(iter(explained.values()))
-        kinds = {anomalies[position].kind for position in explained}
-        for position in positions:
-            if rule in SPREADING or anomalies[position].kind in kinds:
-                explained[position] = first_cause
-        positions = [position for position in positions if position not in explained]
-    return positions
-
-
 def _ranks(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, _Rank]:
     """Ranks the invariants that the simulator found violated."""
     ranks: dict[str, _Rank] = {}
@@ -194,76 +224,173 @@ def _ranks(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, 
     return ranks
 
 
-def _violations(rule: str, explained: Causes, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> list[Cause]:
-    """Returns the cause for the anomalies of one invariant, or one cause for each distinct crash."""
-    sites = crash_sites(anomalies)
-    by_site: dict[str, Causes] = {}
-    for position, found in explained.items():
-        by_site.setdefault(sites.get(position, ""), {})[position] = found
-    merged = [_merge(same_site, anomalies) for same_site in by_site.values()]
-    if rule == CRASH:
-        return [crash_cause(each, [anomalies[position] for position in each.anomalies], evidence) for each in merged]
-    # The events on the suspected nodes are added only if there are no traces, which show what the nodes did.
-    return merged if evidence.traces else [_with_suspects(each, anomalies, evidence) for each in merged]
+# Circumstances and hypotheses
 
 
 def _other_causes(
-    positions: Sequence[int], anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+    positions: Set[int], anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> list[Cause]:
     """Explains the anomalies that violate no known invariant: one cause for each circumstance, and one for the rest."""
-    explained = _find_circumstances(positions, anomalies, evidence)
-    groups = _group_by_circumstance(explained)
-    found = [_describe(name, group, anomalies, evidence, stale) for name, group in groups.items()]
-    if rest := {each: _by_events(anomalies[each], evidence) for each in positions if each not in explained}:
-        found.append(_with_suspects(_merge(rest, anomalies), anomalies, evidence))
-    return found
+    circumstances = _find_circumstances(sorted(positions), anomalies, evidence)
+    groups = _group_by_circumstance(circumstances)
+    result = [_describe(name, group, anomalies, evidence, stale) for name, group in groups.items()]
+    rest = {position: _by_events(anomalies[position], evidence) for position in positions - circumstances.keys()}
+    if rest:
+        result.append(_with_context_of_clearest(_merge(rest, anomalies), anomalies, evidence))
+    return result
 
 
 def _find_circumstances(
     positions: Sequence[int], anomalies: Sequence[StoredAnomaly], evidence: Evidence
 ) -> Circumstances:
-    """Returns the circumstances of the anomalies that have one. A hypothesis may take the place of a weak one."""
+    """Returns the circumstances of the anomalies that have one. A hypothesis replaces one that may be a coincidence."""
     explain = follow_request if is_application(evidence) else find_circumstance
-    found: dict[int, Circumstance | None] = {}
-    doubtful = []  # the positions for which hypotheses are tried
+    circumstances: Circumstances = {}
+    doubtful: dict[int, StoredAnomaly] = {}
     for position in positions:
-        kind, operations = anomalies[position].kind, evidence.operations_at(anomalies[position].operations)
-        model = evidence.about(operations)
-        found[position] = explain(kind, operations, model) if evidence.nodes else None
-        # Only a duplicate or a missed write ties a circumstance to its anomaly. Otherwise the circumstance, such as a
-        # partition, may merely coincide with it, and a hypothesis says more.
-        if found[position] is None or (kind not in DUPLICATES and find_miss(kind, operations, model) is None):
-            doubtful.append(position)
-    hypotheses = explain_keys((anomalies[position] for position in doubtful), evidence)
-    for position in doubtful:
-        kind, operations = anomalies[position].kind, evidence.operations_at(anomalies[position].operations)
-        model = evidence.about(operations)
-        hypothesis = hypotheses.get(operations[-1].key) if operations else None
-        if hypothesis is not None and _is_informative(hypothesis, kind, operations, model):
+        anomaly = anomalies[position]
+        operations = evidence.operations_at(anomaly.operations)
+        shard = evidence.about(operations)
+        circumstance = explain(anomaly.kind, operations, shard) if evidence.nodes else None
+        if circumstance:
+            circumstances[position] = circumstance
+        if not circumstance or _may_be_coincidence(anomaly.kind, operations, shard):
+            doubtful[position] = anomaly
+    circumstances |= _hypotheses(doubtful, evidence)
+    return dict(sorted(circumstances.items()))
+
+
+def _may_be_coincidence(kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
+    """Only a duplicate or a missed write ties an anomaly to a circumstance such as a partition."""
+    return kind not in DUPLICATES and find_miss(kind, operations, evidence) is None
+
+
+def _hypotheses(anomalies: Mapping[int, StoredAnomaly], evidence: Evidence) -> Circumstances:
+    """Explains the anomalies whose key would be valid if one write had been misreported."""
+    by_key = explain_keys(anomalies.values(), evidence)
+    circumstances = {}
+    for position, anomaly in anomalies.items():
+        operations = evidence.operations_at(anomaly.operations)
+        shard = evidence.about(operations)
+        hypothesis = by_key.get(operations[-1].key) if operations else None
+        if hypothesis is not None and _is_informative(hypothesis, anomaly.kind, operations, shard):
             write, claims = hypothesis.best.write, [*hypothesis_claims(hypothesis)]
-            found[position] = Circumstance(hypothesis.best.kind, write, claims, servers_of(write, model))
-    return {position: each for position, each in found.items() if each is not None}
+            circumstances[position] = Circumstance(hypothesis.best.kind, write, claims, servers_of(write, shard))
+    return circumstances
 
 
 def _is_informative(hypothesis: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
-    """Returns True if a hypothesis is worth stating. One about a refused write always is.
-
-    Another one is not if it only restates a loss, or if a server had replaced its data before the write. After such a
-    replacement, a hypothesis may well fit by chance."""
     best = hypothesis.best
     if best.kind == REFUSED_BUT_APPLIED:
         return True
     if best.kind == NEVER_APPLIED and find_miss(kind, operations, evidence):
-        return False
-    periods, sent_ns = find_suspects(kind, operations, evidence).periods, best.write.invoke.time
-    return not any(last_line([node], REPLACED_DATA, since, sent_ns, evidence) for node, (since, _) in periods.items())
+        return False  # it only restates that the write was lost
+    for node, (last_correct_ns, _) in find_suspects(kind, operations, evidence).periods.items():
+        if last_line([node], REPLACED_DATA, last_correct_ns, best.write.invoke.time, evidence):
+            return False  # after a server has replaced its data, a hypothesis may well fit by chance
+    return True
+
+
+def _group_by_circumstance(explained: Circumstances) -> dict[str, Circumstances]:
+    """Groups anomalies by the id of their circumstance. Losses come first, and then the other groups, largest first."""
+    failovers = [{*found.nodes} for found in explained.values() if found.id == DEPOSED_LEADER]
+    groups: dict[str, Circumstances] = {}
+    for position, found in explained.items():
+        # A deposed leader that goes on serving is also one of two leaders.
+        name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
+        groups.setdefault(name, {})[position] = found
+    losses = {name for name, group in groups.items() if any(found.is_loss for found in group.values())}
+    names = sorted(groups, key=lambda name: (name not in losses, LISTED_LAST.get(name, 0), -len(groups[name])))
+    return {name: groups[name] for name in names}
+
+
+def _describe(
+    name: str, group: Circumstances, anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+) -> Cause:
+    """Describes the clearest anomaly of a circumstance, and says how many operations went wrong in the same way."""
+
+    def clarity(position: int) -> tuple[object, ...]:
+        circumstance = group[position]
+        return circumstance.rank, _example_rank([circumstance.claims[0]], anomalies[position])
+
+    clearest_first = sorted(group, key=clarity)
+    circumstance, anomaly = group[clearest_first[0]], anomalies[clearest_first[0]]
+    claims = [*circumstance.claims, *_count_similar(circumstance, evidence, stale)]
+    described = replace(cause(UNKNOWN, claims, clearest_first), circumstance=name)
+    operations = evidence.operations_at(anomaly.operations)
+    shard = evidence.about(operations)
+    return _with_context(described, _suspects_in(circumstance, anomaly.kind, operations, shard), shard)
+
+
+def _suspects_in(circumstance: Circumstance, kind: str, operations: Sequence[Operation], shard: Evidence) -> Suspects:
+    """Returns the nodes of a circumstance, for the period of its operation and of the faults that it cites."""
+    subject = circumstance.subject
+    suspects = find_suspects(kind, operations, shard, write=None if subject.f in OBSERVING else subject)
+    if circumstance.id in (APPLIED_TWICE, NEVER_APPLIED) and subject.outcome is not EventType.INFO:
+        return suspects  # the write may have been repeated or lost at any time after its response
+    # The margins allow for a server that notices a fault, or its end, a little later.
+    faults = cited_faults(circumstance.claims, shard)
+    begin = min([subject.invoke.time, *(fault.from_ns for fault in faults)]) - BEFORE_NS
+    end = max([subject.done_ns, *(fault.to_ns(shard.end_ns) + NEAR_NS for fault in faults)])
+    return suspects._replace(periods=dict.fromkeys(circumstance.nodes, (begin, min(end, suspects.end_ns))))
+
+
+def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[int]) -> list[Claim]:
+    """Counts the lost writes or the stale reads in the whole history, since checkers report only a few of them."""
+    example = circumstance.subject
+    if circumstance.is_loss:
+        fact, what = "lost-writes", "lost writes were acknowledged"
+        similar = lost_additions(example, evidence)
+    else:
+        fact, what = "stale-reads", "stale reads were served"
+        similar = [read for read in evidence.operations_at(stale) if read.node == example.node]
+    if example not in similar or len(similar) < 2:
+        return []
+    begin, end = min(op.done_ns for op in similar), max(op.done_ns for op in similar)
+    node = example.node if all(op.node == example.node for op in similar) else None
+    where = f" on {node}" if node else ""
+    first, last = format_time(begin), format_time(end)
+    when = f"at {first}" if first == last else f"between {first} and {last}"
+    text = f". {len(similar):,} {what}{where} {when}"
+    return [Claim(text=text, fact=fact, count=len(similar), node=node, time=begin, until=end)]
+
+
+# Related events
+
+
+def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+    """Explains an anomaly by a reduced schedule or by related events, or says that its cause is not known."""
+    schedule = evidence.run.get("shrunk")
+    if schedule and isinstance(schedule, str):
+        return cause(UNKNOWN, [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)])
+    if not evidence.nodes:
+        return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
+    suspects, shard = _suspects_of(anomaly, evidence)
+    miss = find_miss(anomaly.kind, shard.operations_at(anomaly.operations), shard)
+    deleted = []
+    if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
+        deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
+    claims = explanation(suspects, shard, MAX_SENTENCES - len(deleted)) or [_not_known(suspects, evidence)]
+    return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, shard) if miss else [])])
+
+
+def _not_known(suspects: Suspects, evidence: Evidence) -> Claim:
+    end_ns = suspects.end_ns or evidence.end_ns
+    if all(fault.requested_ns > end_ns for fault in evidence.disruptions):
+        return Claim(text="not known: no fault had been injected", fact=NOT_KNOWN, until=end_ns)
+    return Claim(text="not known: shrink the run to see which faults it needs", fact=NOT_KNOWN)
+
+
+def _with_context_of_clearest(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
+    suspects, shard = _suspects_of(anomalies[found.anomalies[0]], evidence)
+    return _with_context(found, suspects, shard)
 
 
 def _suspects_of(anomaly: StoredAnomaly, evidence: Evidence) -> tuple[Suspects, Evidence]:
-    """Returns the nodes that served an anomaly or that it names, and the model of their replication group."""
+    """Returns the nodes that served an anomaly or that it names, and the evidence about its shard."""
     if operations := evidence.operations_at(anomaly.operations):
-        model = evidence.about(operations)
-        return find_suspects(anomaly.kind, operations, model), model
+        shard = evidence.about(operations)
+        return find_suspects(anomaly.kind, operations, shard), shard
     member_states = mapping(anomaly.details.get("held"))  # recorded if the members' final states differ
     named = anomaly.details.get("node") or _odd_member(member_states)
     # A failed assertion has no time, so it is unknown which faults preceded it.
@@ -272,9 +399,10 @@ def _suspects_of(anomaly: StoredAnomaly, evidence: Evidence) -> tuple[Suspects, 
     return Suspects({str(named): (0, crash_time(anomaly, evidence) or evidence.end_ns)}), evidence
 
 
-def _with_suspects(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
-    """Adds the context of a cause's clearest anomaly."""
-    return _with_context(found, *_suspects_of(anomalies[found.anomalies[0]], evidence))
+def _odd_member(states: Mapping[str, object]) -> str | None:
+    """Returns the only member whose state no other member shares."""
+    odd = [node for node, state in states.items() if [*states.values()].count(state) == 1]
+    return odd[0] if len(odd) == 1 else None
 
 
 def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
@@ -292,10 +420,7 @@ def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause
     return with_account(replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
 
 
-def _odd_member(states: Mapping[str, object]) -> str | None:
-    """Returns the only member whose state no other member shares."""
-    odd = [node for node, state in states.items() if [*states.values()].count(state) == 1]
-    return odd[0] if len(odd) == 1 else None
+# The clearest anomaly of a cause
 
 
 class _ExampleRank(NamedTuple):
@@ -325,81 +450,3 @@ def _merge(found: Causes, anomalies: Sequence[StoredAnomaly]) -> Cause:
     positions = sorted(found)  # so that the earlier anomaly wins a tie
     ordered = sorted(positions, key=lambda position: _example_rank(found[position].claims, anomalies[position]))
     return replace(found[ordered[0]], anomalies=tuple(ordered))
-
-
-def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
-    """Explains an anomaly by a reduced schedule or by related events, or says that its cause is not known."""
-    schedule = evidence.run.get("shrunk")
-    if schedule and isinstance(schedule, str):
-        return cause(UNKNOWN, [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)])
-    if not evidence.nodes:
-        return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
-    suspects, model = _suspects_of(anomaly, evidence)
-    miss = find_miss(anomaly.kind, model.operations_at(anomaly.operations), model)
-    deleted = []
-    if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
-        deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
-    claims = explanation(suspects, model, MAX_SENTENCES - len(deleted)) or [_not_known(suspects, evidence)]
-    return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, model) if miss else [])])
-
-
-def _not_known(suspects: Suspects, evidence: Evidence) -> Claim:
-    end_ns = suspects.end_ns or evidence.end_ns
-    if all(fault.requested_ns > end_ns for fault in evidence.disruptions):
-        return Claim(text="not known: no fault had been injected", fact=NOT_KNOWN, until=end_ns)
-    return Claim(text="not known: shrink the run to see which faults it needs", fact=NOT_KNOWN)
-
-
-def _group_by_circumstance(explained: Circumstances) -> dict[str, Circumstances]:
-    """Groups anomalies by the id of their circumstance. Losses come first, and then the other groups, largest first."""
-    failovers = [{*found.nodes} for found in explained.values() if found.id == DEPOSED_LEADER]
-    groups: dict[str, Circumstances] = {}
-    for position, found in explained.items():
-        # A deposed leader that goes on serving is also one of two leaders.
-        name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
-        groups.setdefault(name, {})[position] = found
-    losses = {name for name, group in groups.items() if any(found.is_loss for found in group.values())}
-    names = sorted(groups, key=lambda name: (name not in losses, LISTED_LAST.get(name, 0), -len(groups[name])))
-    return {name: groups[name] for name in names}
-
-
-def _describe(
-    name: str, group: Circumstances, anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
-) -> Cause:
-    """Describes the clearest anomaly of a circumstance, and says how many operations went wrong in the same way."""
-    ordered = sorted(group, key=lambda each: (group[each].rank, _example_rank(group[each].claims[:1], anomalies[each])))
-    clearest, anomaly = group[ordered[0]], anomalies[ordered[0]]
-    example = clearest.subject
-    found = cause(UNKNOWN, [*clearest.claims, *_count_similar(clearest, evidence, stale)], ordered)
-    operations = evidence.operations_at(anomaly.operations)
-    model = evidence.about(operations)
-    suspects = find_suspects(anomaly.kind, operations, model, write=None if example.f in OBSERVING else example)
-    may_have_failed_later = name in (APPLIED_TWICE, NEVER_APPLIED) and example.outcome is not EventType.INFO
-    if not may_have_failed_later:
-        # The operation went wrong while it was served, so the suspects' period is narrowed to it and the cited faults.
-        # The period gets a margin, because a server notices a fault, or its end, a little later.
-        faults = cited_faults(found.claims, model)
-        begin = min([example.invoke.time, *(fault.from_ns for fault in faults)]) - BEFORE_NS
-        end = max([example.done_ns, *(fault.to_ns(model.end_ns) + NEAR_NS for fault in faults)])
-        suspects = suspects._replace(periods=dict.fromkeys(clearest.nodes, (begin, min(end, suspects.end_ns))))
-    return _with_context(replace(found, circumstance=name), suspects, model)
-
-
-def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[int]) -> list[Claim]:
-    """Counts the lost writes or the stale reads in the whole history, since checkers report only a few of them."""
-    example = circumstance.subject
-    if circumstance.is_loss:
-        fact, what = "lost-writes", "lost writes were acknowledged"
-        similar = lost_additions(example, evidence)
-    else:
-        fact, what = "stale-reads", "stale reads were served"
-        similar = [read for read in evidence.operations_at(stale) if read.node == example.node]
-    if example not in similar or len(similar) < 2:
-        return []
-    begin, end = min(op.done_ns for op in similar), max(op.done_ns for op in similar)
-    node = example.node if all(op.node == example.node for op in similar) else None
-    where = f" on {node}" if node else ""
-    first, last = format_time(begin), format_time(end)
-    when = f"at {first}" if first == last else f"between {first} and {last}"
-    text = f". {len(similar):,} {what}{where} {when}"
-    return [Claim(text=text, fact=fact, count=len(similar), node=node, time=begin, until=end)]

@@ -1,21 +1,18 @@
 """Explains anomalies by their circumstances, using only what every run records: the history, faults and status polls.
 
 A circumstance is the situation in which an anomaly happened, such as a failover. Most anomalies contain a `Miss`: a
-read that did not see an earlier write. Each rule takes that miss, and returns a circumstance or None. The `_lost_*`
-rules look at the node that took the write, and the `_*_reader` rules at the node that served the read. A *sighting* is
-a read that did return the write (missed_writes.py). A rule builds its sentence from claims, for example: "n1
-acknowledged write 3 of r0 at 4.0 s", ", 60 ms before it was paused", ", and the write was gone".
+`write`, a later `reader` that did not see it, and the `sightings`, which are the reads that did. Each rule returns a
+circumstance or None, and builds its sentence from claims, for example: "n1 acknowledged write 3 of r0 at 4.0 s",
+", 60 ms before it was paused", ", and the write was gone".
 
-These sentences name no violated invariant, since nothing shows what the servers did internally. Each states facts about
-the nodes that served the anomaly's operations; a fault that hit other nodes at that time explains nothing. A client may
-be forwarded or redirected, so a node is said to acknowledge a write only if it was the leader. Polls are samples, so a
-node "was first seen as leader" at a time.
+A sentence states only facts about the nodes that served the anomaly's operations: a fault that hit other nodes at that
+time explains nothing. Events count as close if they are at most NEAR_NS apart.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Sequence, Set
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -41,12 +38,12 @@ from raftstorm.results.analysis.cause.disruptions import (
     crash_verb,
     crashes,
     fault_claim,
+    final_server,
     first_isolation,
     last_leaders,
     no_fault,
     pauses,
     served_elsewhere,
-    servers_of,
     serving_leader,
     successor,
 )
@@ -137,60 +134,63 @@ def _rules_for(miss: Miss) -> Sequence[Callable[[Miss, Evidence], Circumstance |
     return _isolated_reader, _paused_reader, *losses, _restarted_reader, _lagging_reader
 
 
-def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance | None:
-    """Detects two leaders during the read.
-
-    Two leaders during the write count too, but only if there were still two when the write was last seen."""
-    last_seen, _ = disappearance(miss, evidence)
-    was_split = _during_two_leaders([last_seen], evidence)
-    return _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
+# Rules about the node that took the write
 
 
 def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write under a leader that was cut off, paused or already replaced, which its successor never showed."""
-    write = miss.write
-    sent, written = write.span_ns
-    old = serving_leader(write.node or "", sent, evidence)
-    if old is None:
+    sent, written = miss.write.span_ns
+    old = serving_leader(miss.write.node or "", sent, evidence)
+    new = successor(old, sent, miss.reader.done_ns + POLL_NS, evidence) if old else None
+    if old is None or new is None or not _successor_lacked_write(old, new, miss):
         return None
-    new = successor(old, sent, miss.reader.done_ns + POLL_NS, evidence)
-    if new is None:
-        return None
+
+    claims = _write_claims(miss.write, old)
+    # A fault on the old leader counts until the successor leads, but not long after the write, nor after the read.
+    until = min(max(written, new.begin), written + NEAR_NS, miss.reader.done_ns)
+    if outage := _isolation_or_pause(old.node, miss.write, until, evidence):
+        if _survived(outage, new, miss, evidence):
+            return None
+        claims.append(outage)
+    elif evidence.during(sent, until, _crashes_of(old.node, evidence)) or new.begin > written + NEAR_NS:
+        return None  # the leader was not deposed around the write: it crashed, or went on leading
+
+    if new.begin <= written:
+        claims.append(trace_claim(f", when {new.node} was already leader", new.elected))
+    else:
+        claims.append(_successor_claim(new, evidence))
+    return Circumstance(DEPOSED_LEADER, miss.write, [*claims, _gone_claim(miss)], [old.node, new.node], miss.is_lost)
+
+
+def _successor_lacked_write(old: Leadership, new: Leadership, miss: Miss) -> bool:
     if any(read.node != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
-        return None  # the write survived the failover
-    seen_by_new = any(read.node == new.node for read in miss.seen_after(new.begin))
-    lacked_by_new = miss.reader.node == new.node and not seen_by_new
-    if not miss.is_lost and not lacked_by_new:
-        return None  # the reader may merely have lagged
-    deposition = _how_deposed(old, new, miss, evidence)
-    if deposition is None or _outlasted_outage(deposition, new, miss, evidence):
-        return None
-    claims = [*_written(write, old), *deposition]
-    if new.begin > written:
-        claims.append(_succeeded_by(new, evidence))
-    return Circumstance(DEPOSED_LEADER, write, [*claims, _gone(miss)], [old.node, new.node], miss.is_lost)
+        return False  # the write survived the failover
+    if miss.is_lost:
+        return True
+    if miss.reader.node != new.node:
+        return False  # the reader may merely have lagged
+    return not any(read.node == new.node for read in miss.seen_after(new.begin))
 
 
-def _outlasted_outage(deposition: Sequence[Claim], new: Leadership, miss: Miss, evidence: Evidence) -> bool:
-    """Returns True if the leader and its write survived the fault in `deposition`, so a later fault is to blame."""
-    outages = cited_faults(deposition, evidence)
-    recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in outages), default=evidence.end_ns) + NEAR_NS
+def _isolation_or_pause(node: str, write: Operation, until: int, evidence: Evidence) -> Claim | None:
+    """Returns the claim that a node was cut off or paused between a write's request and `until`, if it was."""
+    sent, written = write.span_ns
+    if cut := first_isolation(node, sent, until, evidence):
+        return isolation_claim(node, cut, written)
+    if paused := evidence.during(sent, until, pauses(node, evidence)):
+        return fault_claim(f", {_before(paused[0].onset(node), written)} it was paused", paused[0], evidence, node)
+    return None
+
+
+def _survived(outage: Claim, new: Leadership, miss: Miss, evidence: Evidence) -> bool:
+    """Returns True if the old leader and its write were still there after an outage, so a later fault is to blame."""
+    faults = cited_faults([outage], evidence)
+    recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in faults), default=evidence.end_ns) + NEAR_NS
     return new.begin > recovered_ns and any(read.node != miss.write.node for read in miss.seen_after(recovered_ns))
 
 
-def _succeeded_by(new: Leadership, evidence: Evidence) -> Claim:
-    election = election_of(new, evidence)
-    return replace(election, text=f". {new.node} {election.text} {election.moment}")
-
-
-def _written(write: Operation, leader: Leadership | None) -> list[Claim]:
-    """Says where and when a write was served, which is how the sentence about a loss begins."""
-    verb = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
-    what, when = describe_operation(write), format_time(write.done_ns)
-    if leader is not None and leader.node == write.node:
-        return [operation_claim(f"{write.node} {verb} {what} at {when}", write, "served-by-leader")]
-    under = [leader_claim(f" under the leader {leader.node}", leader, write)] if leader else []
-    return [operation_claim(f"{what} was {verb} through {write.node} at {when}", write), *under]
+def _crashes_of(node: str | None, evidence: Evidence) -> list[Fault]:
+    return [fault for fault in crashes(evidence) if node in fault.names("targets")]
 
 
 def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -199,92 +199,60 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
     cut = evidence.isolation_at(node, write.done_ns)
     if cut is None or evidence.leaderships or not miss.is_lost or any(read.node != node for read in miss.sightings):
         return None
-    claims = [*_written(write, None), isolation_claim(node, cut, write.done_ns), _gone(miss)]
+    claims = [*_write_claims(write, None), isolation_claim(node, cut, write.done_ns), _gone_claim(miss)]
     return Circumstance(ISOLATED_NODE, write, claims, [node], is_loss=True)
-
-
-def _how_deposed(old: Leadership, new: Leadership, miss: Miss, evidence: Evidence) -> list[Claim] | None:
-    """Returns the claims that the old leader was cut off, paused or already replaced when it took a write.
-
-    The list is empty if the leader was replaced just after the write, without either fault. None means that no
-    failover explains the miss, because the leader crashed or went on leading."""
-    sent, written = miss.write.span_ns
-    replaced = [trace_claim(f", when {new.node} was already leader", new.elected)] if new.begin <= written else []
-    # A fault counts until the successor leads, but not long after the write, and not after the read.
-    succeeded_ns = max(written, new.begin)
-    faults_until = min(succeeded_ns, written + NEAR_NS, miss.reader.done_ns)
-    if (cut := first_isolation(old.node, sent, faults_until, evidence)) is not None:
-        return [isolation_claim(old.node, cut, written), *replaced]
-    if paused := evidence.during(sent, faults_until, pauses(old.node, evidence)):
-        when = _before(paused[0].onset(old.node), written)
-        return [fault_claim(f", {when} it was paused", paused[0], evidence, old.node), *replaced]
-    crashed = any(
-        old.node in fault.names("targets") for fault in evidence.during(sent, faults_until, crashes(evidence))
-    )
-    return None if crashed or new.begin > written + NEAR_NS else replaced
-
-
-def _before(onset: Moment, time: int) -> str:
-    """Relates a time to a fault's onset, as "60 ms before" or "around the time"."""
-    return f"{format_delay(onset, time)} before" if time < onset.earliest else "around the time"
-
-
-def isolation_claim(node: str, cut: Isolation, time: int) -> Claim:
-    earliest, latest = cut.onset
-    if time < latest:
-        text = f", {_before(cut.onset, time)} it was cut off from {cut.majority}"
-    else:
-        text = f", while it was cut off from {cut.majority} (since {format_time(latest)})"
-    until = max(time, earliest)
-    return Claim(text=text, fact="cut-off", node=node, time=earliest, by=latest, until=until, fault=cut.fault or None)
-
-
-def _gone(miss: Miss) -> Claim:
-    """Returns the clause with which the sentence about a loss ends."""
-    read = f", and the {miss.reader.f} on {miss.reader.node} at {format_time(miss.reader.done_ns)} missed it"
-    return operation_claim(", and the write was gone" if miss.is_lost else read, miss.reader)
-
-
-def _holders(miss: Miss, writer: str | None, gone_ns: int, evidence: Evidence) -> set[str | None]:
-    """Returns the nodes whose crash would explain a miss.
-
-    `writer` is the node that served the write, and `gone_ns` is when a read first missed it."""
-    reader = miss.reader.node
-    holders = {writer, *(read.node for read in miss.sightings if read.returned < miss.reader.invoked)}
-    if miss.is_lost:
-        return holders | {reader}
-    if all(each.node != reader for each in last_leaders(gone_ns, evidence)):
-        return holders & {reader}  # a follower may simply lag, unless it had the write
-    return holders
 
 
 def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write that vanished while the node that held it crashed, lost power or changed its version."""
-    write = miss.write
-    sent, written = write.span_ns
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
         return None  # the write came back
-    leader = serving_leader(write.node or "", sent, evidence)
+    sent, written = miss.write.span_ns
     last_seen, first_missed = disappearance(miss, evidence)
-    seen_ns, gone_ns = last_seen.invoke.time, first_missed.done_ns  # the write vanished between these times
-    holders = _holders(miss, write.node if leader is None else leader.node, gone_ns, evidence)
-    meanwhile = evidence.during(seen_ns, gone_ns, crashes(evidence))
-    after_write = [fault for fault in meanwhile if fault.surely_ns(gone_ns)[0] >= sent]
-    crash = next((fault for fault in after_write if holders.intersection(fault.names("targets"))), None)
-    if crash is None:
+    vanishing = last_seen.invoke.time, first_missed.done_ns  # the period in which the write vanished
+
+    leader = serving_leader(miss.write.node or "", sent, evidence)
+    holders = _nodes_that_held(miss, leader.node if leader else miss.write.node, first_missed.done_ns, evidence)
+    crash = _first_crash(holders, sent, vanishing, evidence)
+    if crash is None or _may_have_diverged(crash, miss, first_missed, evidence):
         return None
-    # Other faults count if they were active during the write, or while it vanished.
-    others = [fault for fault in evidence.during(sent, gone_ns) if fault is not crash]
-    others = [fault for fault in others if fault.from_ns <= written or fault.to_ns(gone_ns) >= seen_ns]
-    if crash.from_ns > written + NEAR_NS and any(fault.effects != crash.effects for fault in others):
+
+    others = [fault for fault in _faults_during_either(miss.write, vanishing, evidence) if fault is not crash]
+    is_long_after_write = crash.from_ns > written + NEAR_NS
+    if is_long_after_write and any(fault.effects != crash.effects for fault in others):
         return None  # any of several kinds of fault may have lost it
-    if _may_have_diverged(crash, miss, first_missed, evidence):
-        return None
-    claims = [*_written(write, leader), _crash_claim(crash, written, evidence), _gone(miss)]
+
+    claims = [*_write_claims(miss.write, leader), _crash_claim(crash, written, evidence), _gone_claim(miss)]
     if others:
         claims.append(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", others[0], evidence))
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
-    return Circumstance(name, write, claims, crash.names("targets"), miss.is_lost)
+    return Circumstance(name, miss.write, claims, crash.names("targets"), miss.is_lost)
+
+
+def _nodes_that_held(miss: Miss, writer: str | None, gone_ns: int, evidence: Evidence) -> set[str | None]:
+    """Returns the nodes whose crash would explain a miss. `writer` is the node that served the write."""
+    reader = miss.reader.node
+    holders = {writer, *(read.node for read in miss.sightings if read.returned < miss.reader.invoked)}
+    if miss.is_lost:
+        return holders | {reader}
+    if any(leader.node == reader for leader in last_leaders(gone_ns, evidence)):
+        return holders
+    return {reader} if reader in holders else set()  # a follower that never had the write may simply lag
+
+
+def _first_crash(nodes: Set[str | None], sent_ns: int, period: tuple[int, int], evidence: Evidence) -> Fault | None:
+    """Returns the first crash of one of the nodes in a period, unless it began before the write was sent."""
+    for crash in evidence.during(*period, crashes(evidence)):
+        if crash.onset().latest >= sent_ns and not nodes.isdisjoint(crash.names("targets")):
+            return crash
+    return None
+
+
+def _faults_during_either(write: Operation, vanishing: tuple[int, int], evidence: Evidence) -> list[Fault]:
+    """Returns the faults that were active during a write, or in the later period in which it vanished."""
+    seen_ns, gone_ns = vanishing
+    faults = evidence.during(write.invoke.time, gone_ns)
+    return [fault for fault in faults if fault.from_ns <= write.done_ns or fault.to_ns(gone_ns) >= seen_ns]
 
 
 def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evidence) -> bool:
@@ -292,18 +260,17 @@ def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evid
 
     That is so if the server logged a rollback or the like before the crash or well after it, and never showed the
     write again. The crash may then be a coincidence, or only have made that server the leader."""
-    servers = servers_of(read, evidence)[-1:]  # only the leader, if the read may have been forwarded
-    recovered_ns = crash.to_ns(evidence.end_ns) + NEAR_NS
-    replaced = last_line(servers, REPLACED_DATA, recovered_ns, read.done_ns, evidence)
-    replaced = replaced or last_line(servers, REPLACED_DATA, miss.written, crash.from_ns, evidence)
-    if replaced is None:
+    server = final_server(read, evidence)
+    if server is None:
         return False
-    return all(servers_of(each, evidence)[-1:] != servers for each in miss.seen_after(replaced.moment_ns))
+    recovered_ns = crash.to_ns(evidence.end_ns) + NEAR_NS
+    for begin, end in ((recovered_ns, read.done_ns), (miss.written, crash.from_ns)):
+        if rollback := last_line([server], REPLACED_DATA, begin, end, evidence):
+            return all(final_server(sighting, evidence) != server for sighting in miss.seen_after(rollback.moment_ns))
+    return False
 
 
-def _crash_claim(fault: Fault, time: int, evidence: Evidence) -> Claim:
-    nodes, when = fault.names("targets"), _before(fault.onset(), time)
-    return fault_claim(f", {when} {join_and(nodes)} {crash_verb(fault, nodes)}", fault, evidence)
+# Rules about the node that served the read
 
 
 def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -335,8 +302,7 @@ def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     A crash long after the write counts only if the node showed the write again afterwards."""
     node = miss.reader.node
     recovered = any(read.node == node for read in miss.seen_after(miss.reader.invoke.time))
-    faults = [fault for fault in crashes(evidence) if node in fault.names("targets")]
-    faults = [fault for fault in faults if recovered or fault.from_ns <= miss.written + NEAR_NS]
+    faults = [fault for fault in _crashes_of(node, evidence) if recovered or fault.from_ns <= miss.written + NEAR_NS]
     return _after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
 
 
@@ -357,7 +323,9 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
 
 
 def _stale_read(name: str, state: Claim, miss: Miss) -> Circumstance:
-    return Circumstance(name, miss.reader, [_served(miss.reader), state, _missed(miss)], [miss.reader.node or ""])
+    return Circumstance(
+        name, miss.reader, [_served_claim(miss.reader), state, _missed_claim(miss)], [miss.reader.node or ""]
+    )
 
 
 def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -366,50 +334,43 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     begin, end = miss.reader.span_ns
     leader = serving_leader(node, begin, evidence)
     election = recent_election(end, evidence)
-    if any(each is not None and each.node == node for each in (leader, election)):
+    if (leader and leader.node == node) or (election and election.node == node):
         return None  # it was no follower
     if election and election.moment_ns > miss.write.invoke.time and miss.reader.invoke.read not in LOCAL_READS:
         return None  # the node may have forwarded the read to a new leader
-    caught_up = [read for read in miss.seen_after(end) if read.node == node and read.invoke.time <= end + NEAR_NS]
-    read_index, write_index = miss.reader.log_index, miss.write.log_index
-    has_same_leader = leader is not None and leader.begin <= miss.write.invoke.time
-    is_replica = leader is not None or node != miss.write.node  # another node led, or took the write
-    if caught_up and is_replica:
-        lag = operation_claim(f". {node} showed it {format_duration(caught_up[0].done_ns - end)} later", caught_up[0])
-    elif has_same_leader and read_index is not None and read_index < (write_index or 0):
-        if begin > miss.written + NEAR_NS:
-            return None  # it may be following another log
-        lag = operation_claim(f" (index {write_index:,}; {node} was at {read_index:,})", miss.reader)
-    else:
+    lag = _lag_in_time(miss, leader) or _lag_in_log(miss, leader)
+    if lag is None:
         return None
-    claims = [_served(miss.reader), _missed(miss), lag, *no_fault(miss.write.invoke.time - NEAR_NS, end, evidence)]
+    claims = [
+        _served_claim(miss.reader),
+        _missed_claim(miss),
+        lag,
+        *no_fault(miss.write.invoke.time - NEAR_NS, end, evidence),
+    ]
     return Circumstance(LAGGING_NODE, miss.reader, claims, [node])
 
 
-def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
-    """Says which nodes returned the missed write in their last reads of its key, if some did and some did not."""
-    last = final_reads(miss, evidence)
-    having = [read for read in last if shows(read, miss.write)]
-    lacking = [read for read in last if not shows(read, miss.write)]
-    if not having or not lacking:
-        return []
-    have, lack = join_and([read.node or "" for read in having]), join_and([read.node or "" for read in lacking])
-    return [
-        operation_claim(f". In their last reads, {have} returned it", having[0], "returned"),
-        operation_claim(f", and {lack} did not", lacking[0], "missed"),
-    ]
+def _lag_in_time(miss: Miss, leader: Leadership | None) -> Claim | None:
+    node, missed_ns = miss.reader.node, miss.reader.done_ns
+    if leader is None and node == miss.write.node:
+        return None  # there is no other node behind which it could lag
+    for read in miss.seen_after(missed_ns):
+        if read.node == node and read.invoke.time <= missed_ns + NEAR_NS:
+            return operation_claim(f". {node} showed it {format_duration(read.done_ns - missed_ns)} later", read)
+    return None
 
 
-def _served(operation: Operation) -> Claim:
-    text = f"{operation.node} served the {plain(operation.f, 20)} at {format_time(operation.done_ns)}"
-    return operation_claim(text, operation)
+def _lag_in_log(miss: Miss, leader: Leadership | None) -> Claim | None:
+    write, read = miss.write, miss.reader
+    has_same_leader = leader is not None and leader.begin <= write.invoke.time
+    if not has_same_leader or read.invoke.time > miss.written + NEAR_NS:
+        return None  # the two indexes may refer to different logs
+    if read.log_index is None or write.log_index is None or read.log_index >= write.log_index:
+        return None
+    return operation_claim(f" (index {write.log_index:,}; {read.node} was at {read.log_index:,})", read)
 
 
-def _missed(miss: Miss) -> Claim:
-    write = miss.write
-    what = f"what a {plain(write.f, 20)} saw" if write.f in OBSERVING else describe_operation(write)
-    where = f" on {write.node}" if write.node else ""
-    return operation_claim(f", and missed {what}{where} at {format_time(miss.written)}", write)
+# Rules about a split cluster
 
 
 def _served_in_split(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -432,12 +393,12 @@ def _served_while_isolated(operation: Operation, until_ns: int, evidence: Eviden
     cut = evidence.isolation_at(node, end)
     if cut is None or cut.onset.latest > begin:
         return None
-    claims = [_served(operation), isolation_claim(node, cut, end)]
+    claims = [_served_claim(operation), isolation_claim(node, cut, end)]
     old = serving_leader(node, begin, evidence)
     new = successor(old, begin, until_ns, evidence) if old and old.node == node else None
     if new is None:
         return Circumstance(ISOLATED_NODE, operation, claims, [node])
-    return Circumstance(DEPOSED_LEADER, operation, [*claims, _succeeded_by(new, evidence)], [node, new.node])
+    return Circumstance(DEPOSED_LEADER, operation, [*claims, _successor_claim(new, evidence)], [node, new.node])
 
 
 def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -455,6 +416,18 @@ def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> 
             ]
             return Circumstance(TWO_LEADERS, operation, claims, nodes)
     return None
+
+
+def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance | None:
+    """Detects two leaders during the read.
+
+    Two leaders during the write count too, but only if there were still two when the write was last seen."""
+    last_seen, _ = disappearance(miss, evidence)
+    was_split = _during_two_leaders([last_seen], evidence)
+    return _during_two_leaders([miss.write, miss.reader] if was_split else [miss.reader], evidence)
+
+
+# Rules about a request that took effect more than once
 
 
 def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> list[Operation]:
@@ -481,10 +454,80 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
     if len(attempts) != 1 or attempts[0].outcome is not EventType.OK or read.f in REMOVALS:
         return None  # a queue may have delivered one element twice
     attempt, done = attempts[0], attempts[0].done_ns
-    for crash in crashes(evidence):
-        if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time) and read.node in crash.names("targets"):
+    for crash in _crashes_of(read.node, evidence):
+        if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time):
             claims = [response_claim(attempt), _crash_claim(crash, done, evidence), repeated]
             return Circumstance(REPEATED, attempt, claims, crash.names("targets"))
     acknowledged = response_claim(attempt, with_duration=True)
     twice = operation_claim(", and was applied twice although the client called it once", attempt, APPLIED_TWICE)
     return Circumstance(APPLIED_TWICE, attempt, [acknowledged, twice], [attempt.node] if attempt.node else [])
+
+
+# The clauses of the sentences
+
+
+def _write_claims(write: Operation, leader: Leadership | None) -> list[Claim]:
+    """Says where and when a write was served. Any node but the leader may have forwarded it, hence "through"."""
+    verb = "acknowledged" if write.outcome is EventType.OK else "left unanswered"
+    what, when = describe_operation(write), format_time(write.done_ns)
+    if leader is not None and leader.node == write.node:
+        return [operation_claim(f"{write.node} {verb} {what} at {when}", write, "served-by-leader")]
+    under = [leader_claim(f" under the leader {leader.node}", leader, write)] if leader else []
+    return [operation_claim(f"{what} was {verb} through {write.node} at {when}", write), *under]
+
+
+def _gone_claim(miss: Miss) -> Claim:
+    """Returns the clause with which the sentence about a loss ends."""
+    read = f", and the {miss.reader.f} on {miss.reader.node} at {format_time(miss.reader.done_ns)} missed it"
+    return operation_claim(", and the write was gone" if miss.is_lost else read, miss.reader)
+
+
+def _served_claim(operation: Operation) -> Claim:
+    text = f"{operation.node} served the {plain(operation.f, 20)} at {format_time(operation.done_ns)}"
+    return operation_claim(text, operation)
+
+
+def _missed_claim(miss: Miss) -> Claim:
+    write = miss.write
+    what = f"what a {plain(write.f, 20)} saw" if write.f in OBSERVING else describe_operation(write)
+    where = f" on {write.node}" if write.node else ""
+    return operation_claim(f", and missed {what}{where} at {format_time(miss.written)}", write)
+
+
+def _successor_claim(new: Leadership, evidence: Evidence) -> Claim:
+    election = election_of(new, evidence)
+    return replace(election, text=f". {new.node} {election.text} {election.moment}")
+
+
+def _crash_claim(fault: Fault, time: int, evidence: Evidence) -> Claim:
+    nodes, when = fault.names("targets"), _before(fault.onset(), time)
+    return fault_claim(f", {when} {join_and(nodes)} {crash_verb(fault, nodes)}", fault, evidence)
+
+
+def isolation_claim(node: str, cut: Isolation, time: int) -> Claim:
+    earliest, latest = cut.onset
+    if time < latest:
+        text = f", {_before(cut.onset, time)} it was cut off from {cut.majority}"
+    else:
+        text = f", while it was cut off from {cut.majority} (since {format_time(latest)})"
+    until = max(time, earliest)
+    return Claim(text=text, fact="cut-off", node=node, time=earliest, by=latest, until=until, fault=cut.fault or None)
+
+
+def _before(onset: Moment, time: int) -> str:
+    """Relates a time to a fault's onset, as "60 ms before" or "around the time"."""
+    return f"{format_delay(onset, time)} before" if time < onset.earliest else "around the time"
+
+
+def disagreement(miss: Miss, evidence: Evidence) -> list[Claim]:
+    """Says which nodes returned the missed write in their last reads of its key, if some did and some did not."""
+    last = final_reads(miss, evidence)
+    having = [read for read in last if shows(read, miss.write)]
+    lacking = [read for read in last if not shows(read, miss.write)]
+    if not having or not lacking:
+        return []
+    have, lack = join_and([read.node or "" for read in having]), join_and([read.node or "" for read in lacking])
+    return [
+        operation_claim(f". In their last reads, {have} returned it", having[0], "returned"),
+        operation_claim(f", and {lack} did not", lacking[0], "missed"),
+    ]

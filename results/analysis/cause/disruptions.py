@@ -167,19 +167,24 @@ def servers_of(operation: Operation, evidence: Evidence) -> list[str]:
     return [node] if leader is None or leader.node == node else [node, leader.node]
 
 
+def final_server(operation: Operation, evidence: Evidence) -> str | None:
+    """Returns the leader if the request may have been forwarded to it, or else the client's node."""
+    servers = servers_of(operation, evidence)
+    return servers[-1] if servers else None
+
+
 def serving_leader(node: str, time: int, evidence: Evidence) -> Leadership | None:
-    """Returns the leadership under which a client of a node was served: its own, or else the only one."""
-    leaders = last_leaders(time, evidence)
-    # The node may lead already, although only the next poll shows it.
-    own = [each for each in leaders if each.node == node]
-    own += [each for each in evidence.leaderships if each.node == node and time < each.begin <= time + POLL_NS]
-    if own:
-        return own[0]
-    if len(leaders) != 1:
+    """Returns the leadership under which a client of a node was served: that node's own, or else the only one."""
+    reported = last_leaders(time, evidence)
+    shown_by_next_poll = [each for each in evidence.leaderships if time < each.begin <= time + POLL_NS]
+    for leadership in (*reported, *shown_by_next_poll):
+        if leadership.node == node:
+            return leadership
+    if len(reported) != 1:
         return None
-    # If an election came between the polls before and after this time, either leader may have served the client.
-    is_replaced = any(leaders[0].end < time < each.begin <= time + POLL_NS for each in evidence.leaderships)
-    return None if is_replaced else leaders[0]
+    if reported[0].end < time and shown_by_next_poll:
+        return None  # an election came between two polls, so either leader may have served the client
+    return reported[0]
 
 
 def successor(old: Leadership, begin: int, end: int, evidence: Evidence) -> Leadership | None:

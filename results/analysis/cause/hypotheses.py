@@ -10,6 +10,7 @@ from __future__ import annotations
 import time
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
+from itertools import count, islice
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -83,8 +84,11 @@ def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict
             by_key.setdefault(operations[-1].key, anomaly)
     deadline = time.process_time() + TIME_LIMIT_S
     budget = Budget(lambda: deadline - time.process_time())
-    fits = {key: _KeySearch(key, by_key[key], evidence, budget).fitting() for key in [*by_key][:MAX_KEYS]}
-    keys_explained = Counter(each.kind for found in fits.values() for each in found)
+    fits = {}
+    for key, anomaly in islice(by_key.items(), MAX_KEYS):
+        if checkers := _deciding_checkers(key, anomaly, evidence, budget):
+            fits[key] = _KeySearch(key, anomaly, checkers, evidence, budget).fitting()
+    keys_explained = Counter(hypothesis.kind for hypotheses in fits.values() for hypothesis in hypotheses)
 
     def support(hypothesis: Hypothesis) -> tuple[int, bool]:
         return keys_explained[hypothesis.kind], hypothesis.is_slow
@@ -98,15 +102,28 @@ def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict
     return explanations
 
 
+def _deciding_checkers(key: str | None, anomaly: StoredAnomaly, evidence: Evidence, budget: Budget) -> list[Checker]:
+    """Returns the workload's checkers that reach a verdict on the key alone, beginning with those that reject it."""
+    workload, _, _ = anomaly.checker.rpartition(": ")
+    recording = _recording(event for op in evidence.on_key(key) for event in _recorded_events(op))
+    verdicts = [(checker, _verdict(checker, recording, budget)) for checker in evidence.checkers.get(workload, ())]
+    rejecting = [checker for checker, verdict in verdicts if verdict is Verdict.INVALID]
+    if not rejecting:  # the anomaly needs other keys, or log indexes, so no hypothesis can be tested
+        return []
+    return rejecting + [checker for checker, verdict in verdicts if verdict is Verdict.VALID]
+
+
 class _KeySearch:
     """Tries hypotheses on the key of one anomaly, by checking changed copies of that key's history."""
 
-    def __init__(self, key: str | None, anomaly: StoredAnomaly, evidence: Evidence, budget: Budget) -> None:
+    def __init__(
+        self, key: str | None, anomaly: StoredAnomaly, checkers: Sequence[Checker], evidence: Evidence, budget: Budget
+    ) -> None:
         self._operations = evidence.on_key(key)
         self._budget = budget
         self._refusals = Counter(_error(op) for op in evidence.operations if op.outcome is EventType.FAIL)
         self._client_faults = [fault for fault in evidence.faults if Effect.CUTS_CLIENTS in fault.effects]
-        self._checkers: Sequence[Checker] = evidence.checkers.get(anomaly.checker.rpartition(": ")[0], ())
+        self._checkers = checkers
         self._mentioned = {*anomaly.operations, *map(int, listing(anomaly.details.get("also_told_of")))}
         """The event indexes of the operations that the anomaly lists, or that its text refers to."""
         self._end = max(op.done_ns for op in evidence.operations_at(anomaly.operations))
@@ -115,23 +132,16 @@ class _KeySearch:
 
     def fitting(self) -> list[Hypothesis]:
         """Returns the likeliest hypothesis of each kind that makes the key valid."""
-        recording = Recording(_history(self._operations, kind="", writes=()))  # the key's history as it was recorded
-        verdicts = [(checker, _verdict(checker, recording, self._budget)) for checker in self._checkers]
-        failing = [checker for checker, verdict in verdicts if verdict is Verdict.INVALID]
-        if not failing:  # the anomaly needs other keys, or log indexes
-            return []
-        # Hypotheses are tested with the checkers that reached a verdict, beginning with those likely to reject them.
-        self._checkers = [*failing, *(checker for checker, verdict in verdicts if verdict is Verdict.VALID)]
         writes = sorted(filter(self._may_matter, self._operations), key=self._suspicion, reverse=True)
         refused = [op for op in writes if op.outcome is EventType.FAIL and not self._is_routine_refusal(op)]
-        possible = [op for op in writes if op.outcome is not EventType.FAIL]
-        acknowledged = [op for op in possible if op.outcome is EventType.OK]
-        found = (
-            self._first(REFUSED_BUT_APPLIED, refused) or self._several_refused(refused),
-            self._first(APPLIED_TWICE, possible) or self._several_repeated(),
-            self._first(NEVER_APPLIED, acknowledged),
+        not_refused = [op for op in writes if op.outcome is not EventType.FAIL]
+        acknowledged = [op for op in writes if op.outcome is EventType.OK]
+        hypotheses = (
+            self._single_write(REFUSED_BUT_APPLIED, refused) or self._several_refused(refused),
+            self._single_write(APPLIED_TWICE, not_refused) or self._several_repeated(),
+            self._single_write(NEVER_APPLIED, acknowledged),
         )
-        return [*filter(None, found)]
+        return [*filter(None, hypotheses)]
 
     def _may_matter(self, op: Operation) -> bool:
         was_sent = _error(op).partition(":")[0] not in _NOT_SENT
@@ -147,7 +157,7 @@ class _KeySearch:
         """The anomaly's own writes are the most suspicious, then slow ones, and then the latest."""
         return op.invoked in self._mentioned, _duration(op) > self._slow_ns, op.invoked
 
-    def _first(self, kind: str, writes: Sequence[Operation]) -> Hypothesis | None:
+    def _single_write(self, kind: str, writes: Sequence[Operation]) -> Hypothesis | None:
         """Returns the first hypothesis of this kind, about a single write, that makes the key valid."""
         named = [op for op in writes[MAX_CANDIDATES:] if op.invoked in self._mentioned]
         for write in (*writes[:MAX_CANDIDATES], *named):
@@ -192,7 +202,7 @@ class _KeySearch:
     def _is_valid(self, kind: str, writes: Sequence[Operation], limit_s: float = TIME_LIMIT_S) -> bool:
         if self._budget.seconds_left() <= 0:
             return False
-        recording = Recording(_history(self._operations, kind, writes))
+        recording = _recording(_assumed_events(self._operations, kind, writes))
         deadline_s = time.process_time() + min(limit_s, self._budget.seconds_left())
         budget = Budget(lambda: deadline_s - time.process_time())
         return all(_verdict(checker, recording, budget) is Verdict.VALID for checker in self._checkers)
@@ -202,29 +212,42 @@ def _verdict(checker: Checker, recording: Recording, budget: Budget) -> Verdict:
     return run_checker(checker, recording, budget, time.process_time).verdict
 
 
-def _history(operations: Sequence[Operation], kind: str, writes: Sequence[Operation]) -> History:
-    """Returns the history that a hypothesis assumes. It has no log indexes, since a second application has none."""
-    # Each listed write gets a copy with the assumed outcome, on a new process. A repeated write keeps its original too.
-    changed = Counter(write.invoked for write in writes)
-    spare_process = max(op.process for op in operations)
-    events: list[Event] = []
+def _recording(events: Iterable[Event]) -> Recording:
+    """Orders and renumbers events. Their log indexes are removed, since a second application has none."""
+    ordered = sorted(events, key=lambda event: event.index)
+    renumbered = [replace(event, index=index, log_index=None, min_index=None) for index, event in enumerate(ordered)]
+    return Recording(History(renumbered))
+
+
+def _recorded_events(op: Operation) -> list[Event]:
+    return [op.invoke] if op.completion is None else [op.invoke, op.completion]
+
+
+def _assumed_events(operations: Sequence[Operation], kind: str, writes: Sequence[Operation]) -> Iterator[Event]:
+    """Yields a key's events as a hypothesis assumes them: each of the `writes` is repeated or replaced by a copy."""
+    is_repetition = kind in (APPLIED_TWICE, _MAYBE_REPEATED)
+    copies = Counter(write.invoked for write in writes)
+    new_processes = count(max(op.process for op in operations) + 1)
     for op in operations:
-        recorded = [op.invoke] if op.completion is None else [op.invoke, op.completion]
-        if op.invoked not in changed:
-            events += recorded
-            continue
-        if kind in (APPLIED_TWICE, _MAYBE_REPEATED):
-            events += recorded
-        # In the other kinds, the copy is indeterminate, which lets the checker apply it or not.
-        outcome = {APPLIED_TWICE: op.outcome, NEVER_APPLIED: EventType.FAIL}.get(kind, EventType.INFO)
-        for _ in range(changed[op.invoked]):
-            spare_process += 1
-            events.append(replace(op.invoke, process=spare_process))
-            if op.completion is not None:
-                assumed = replace(op.completion, process=spare_process, type=outcome, actual=msgspec.UNSET)
-                events.append(assumed if outcome is EventType.OK else replace(assumed, value=op.invoke.value))
-    events.sort(key=lambda event: event.index)
-    return History([replace(event, index=index, log_index=None, min_index=None) for index, event in enumerate(events)])
+        if is_repetition or op.invoked not in copies:
+            yield from _recorded_events(op)
+        for _ in range(copies[op.invoked]):
+            yield from _copy(op, next(new_processes), _assumed_outcome(kind, op))
+
+
+def _assumed_outcome(kind: str, write: Operation) -> EventType:
+    if kind == APPLIED_TWICE:
+        return write.outcome
+    if kind == NEVER_APPLIED:
+        return EventType.FAIL
+    return EventType.INFO  # indeterminate, which lets the checker apply it or not
+
+
+def _copy(op: Operation, process: int, outcome: EventType) -> Iterator[Event]:
+    yield replace(op.invoke, process=process)
+    if op.completion is not None:
+        value = op.completion.value if outcome is EventType.OK else op.invoke.value
+        yield replace(op.completion, process=process, type=outcome, value=value, actual=msgspec.UNSET)
 
 
 def _duration(op: Operation) -> int:

@@ -17,7 +17,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import ADDITIONS, READS, is_read_only
+from raftstorm.checkers.operations.operation import ADDITIONS, is_read_only
 from raftstorm.results.analysis.cause.account import fault_event
 from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
 from raftstorm.results.analysis.cause.disruptions import (
@@ -31,7 +31,7 @@ from raftstorm.results.analysis.cause.disruptions import (
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import describe_response, response_claim
-from raftstorm.results.analysis.cause.missed_writes import find_miss
+from raftstorm.results.analysis.cause.missed_writes import find_miss, is_listing
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import mappings
@@ -42,14 +42,15 @@ MAX_FAULTS: Final = 2
 
 
 def is_application(evidence: Evidence) -> bool:
-    """Returns True if clients connect to nodes without a leader, which leave the work to other roles."""
+    """Returns True if there is no leader, and the nodes to which clients connect leave the work to other roles."""
+    if len({*evidence.roles.values()}) < 2 or evidence.leaderships:
+        return False
     front_ends = [node for node in mappings(evidence.run.get("topology")) if node.get("clients")]
-    # A stateless front end always delegates. Another one does if it calls other roles, but only if it is the sole
-    # front end or reads are eventually consistent.
-    calls_delegate = len(front_ends) == 1 or evidence.options.get("read-mode") == "eventual"
-    all_delegate = all(node.get("stateless") or (calls_delegate and node.get("calls")) for node in front_ends)
-    has_several_roles = len({*evidence.roles.values()}) > 1
-    return has_several_roles and all_delegate and not evidence.leaderships
+    stateful = [node for node in front_ends if not node.get("stateless")]
+    if not stateful:
+        return True
+    may_be_database_replicas = len(front_ends) > 1 and evidence.options.get("read-mode") != "eventual"
+    return not may_be_database_replicas and all(node.get("calls") for node in stateful)
 
 
 def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -59,41 +60,54 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
     if not operations or (miss is not None and miss.sightings):
         return None
     if kind in DUPLICATES:
-        return _follow(repeated_requests(operations, evidence), ", and it took effect more than once", evidence)
+        repeated = Claim(text=", and it took effect more than once")
+        return _explain(repeated_requests(operations, evidence), evidence, outcome=[repeated])
     if miss is not None and miss.is_lost:
-        found = _follow(_attempts(miss.write, evidence), ", but no read ever showed it", evidence)
-        return None if found is None else found._replace(subject=miss.write, is_loss=True)
+        lost = Claim(text=", but no read ever showed it")
+        circumstance = _explain(_attempts(miss.write, evidence), evidence, outcome=[lost])
+        return None if circumstance is None else circumstance._replace(subject=miss.write, is_loss=True)
     updates = [op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
-    return _follow(updates, outcome="", evidence=evidence)
+    return _explain(updates, evidence)
 
 
-def _follow(updates: Sequence[Operation], outcome: str, evidence: Evidence) -> Circumstance | None:
-    """Returns the faults that interrupted these updates, or else that two of them were concurrent, if either is so.
-
-    `outcome` is a clause that says what became of them, or empty if that is not known."""
+def _explain(updates: Sequence[Operation], evidence: Evidence, outcome: Sequence[Claim] = ()) -> Circumstance | None:
+    """Explains updates by a race between two of them, or else by faults. `outcome` says what became of them."""
     if not updates:
         return None
-    concurrent = next(([one, other] for one, other in pairwise(updates) if other.invoke.time < one.done_ns), [])
-    claims = _describe_concurrent(*concurrent) if concurrent else _describe_updates(updates)
-    if outcome:
-        claims.append(Claim(text=outcome))
+    for earlier, later in pairwise(updates):
+        if later.invoke.time < earlier.done_ns:
+            return _explain_race(updates, [_describe_concurrent(earlier, later), *outcome], evidence)
+    active = evidence.during(updates[0].invoke.time, _processed_ns(updates, evidence), evidence.faults)
+    faults = [fault for fault in active if victims(fault)]
+    if not faults:
+        return None
+    return _interrupted(updates, [*_describe_updates(updates), *outcome], faults, evidence)
+
+
+def _explain_race(updates: Sequence[Operation], opening: Sequence[Claim], evidence: Evidence) -> Circumstance:
+    """Continues the `opening` sentence about two concurrent updates with the faults meanwhile, if there were any."""
     first, servers = updates[0], _servers(updates)
-    begin, end = first.invoke.time, _processed_ns(updates, evidence)
-    unrelated: set[str] = set()
-    if concurrent:  # another replica may do background work for a request, but it has no part in a race between two
-        role = evidence.roles.get(first.node or "")
-        unrelated = {node for node in evidence.roles if evidence.roles[node] == role and node not in servers}
-    faults = [fault for fault in evidence.during(begin, end, evidence.faults) if {*victims(fault)} - unrelated]
-    if faults:
-        faults.sort(key=lambda fault: not interrupts(fault))  # a slow link rarely leaves work half done
-        events = [fault_event(fault, main_victim(fault, servers), evidence) for fault in faults]
-        nodes = [*dict.fromkeys([str(event.node) for event in events] + servers)]
-        claims += _describe_faults(events)
-        explanations = len(faults) + 1 if concurrent else len(faults)  # the race is one more possible explanation
-        return Circumstance(INTERRUPTED_REQUEST, first, claims, nodes, explanations=explanations)
-    if concurrent:
-        return Circumstance(CONCURRENT_REQUESTS, first, [*claims, *no_fault(begin, end, evidence)], servers)
-    return None
+    period = first.invoke.time, _processed_ns(updates, evidence)
+    # The other replicas of the front end have no part in the race, so a fault that hit only them is ignored.
+    front_end_role = evidence.roles.get(first.node or "")
+    other_replicas = {node for node, role in evidence.roles.items() if role == front_end_role} - {*servers}
+    active = evidence.during(*period, evidence.faults)
+    faults = [fault for fault in active if not other_replicas.issuperset(victims(fault))]
+    if not faults:
+        return Circumstance(CONCURRENT_REQUESTS, first, [*opening, *no_fault(*period, evidence)], servers)
+    circumstance = _interrupted(updates, opening, faults, evidence)
+    return circumstance._replace(explanations=len(faults) + 1)  # the race is one more possible explanation
+
+
+def _interrupted(
+    updates: Sequence[Operation], opening: Sequence[Claim], faults: Sequence[Fault], evidence: Evidence
+) -> Circumstance:
+    servers = _servers(updates)
+    outages_first = sorted(faults, key=interrupts, reverse=True)  # a slow link rarely leaves work half done
+    events = [fault_event(fault, main_victim(fault, servers), evidence) for fault in outages_first]
+    nodes = [*dict.fromkeys([str(event.node) for event in events] + servers)]
+    claims = [*opening, *_describe_faults(events)]
+    return Circumstance(INTERRUPTED_REQUEST, updates[0], claims, nodes, explanations=len(faults))
 
 
 def _servers(updates: Sequence[Operation]) -> list[str]:
@@ -108,23 +122,26 @@ def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
 
 
 def _processed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
-    """Returns the time by which these updates had been processed.
-
-    For additions, that is when a read showed the element twice, or showed an element that was sent after their
-    responses, or else the end of the run. Other updates get a fixed time after their responses."""
-    done_ns = max(op.done_ns for op in updates)
-    if updates[0].f not in ADDITIONS:
-        return done_ns + NEAR_NS
-    first_sent_ns: dict[object, int] = {}
+    """Returns the time by which these updates had been processed. Only for an addition can reads show that."""
+    update = updates[0]
+    responded_ns = max(op.done_ns for op in updates)
+    if update.f not in ADDITIONS:
+        return responded_ns + NEAR_NS
+    first_additions: dict[object, Operation] = {}  # by key and element
     for op in evidence.operations:
         if op.f in ADDITIONS:
-            first_sent_ns.setdefault((op.key, canonical(op.invoke.value)), op.invoke.time)
-        elif op.f in READS and op.outcome is EventType.OK and op.done_ns > done_ns and isinstance(op.value, list):
-            if op.key == updates[0].key and op.value.count(updates[0].invoke.value) > 1:
-                return op.done_ns
-            sent_ns = (first_sent_ns.get((op.key, canonical(element)), 0) for element in op.value)
-            if max(sent_ns, default=0) > done_ns:
-                return op.done_ns + REPLICATION_NS
+            first_additions.setdefault((op.key, canonical(op.invoke.value)), op)
+
+    def is_newer_work(element: object, read: Operation) -> bool:
+        addition = first_additions.get((read.key, canonical(element)))
+        return addition is not None and addition.invoke.time > responded_ns and addition.invoked < read.invoked
+
+    later_reads = (op for op in evidence.operations if is_listing(op) and op.done_ns > responded_ns)
+    for read in later_reads:
+        if read.key == update.key and read.value.count(update.invoke.value) > 1:
+            return read.done_ns  # the duplicate is already there
+        if any(is_newer_work(element, read) for element in read.value):
+            return read.done_ns + REPLICATION_NS  # the application has moved on
     return evidence.end_ns
 
 
@@ -134,10 +151,10 @@ def main_victim(fault: Fault, servers: Sequence[str] = ()) -> str:
     return min(victims(fault), key=lambda node: (node not in servers, node not in senders))
 
 
-def _describe_concurrent(one: Operation, other: Operation) -> list[Claim]:
+def _describe_concurrent(one: Operation, other: Operation) -> Claim:
     nodes, first, second = join_and(_servers([one, other])), describe_operation(one), describe_operation(other)
     what = f"{first} was in progress twice" if first == second else f"{first} and {second} were in progress"
-    return [operation_claim(f"{what} at once, on {nodes} at {format_time(other.invoke.time)}", other)]
+    return operation_claim(f"{what} at once, on {nodes} at {format_time(other.invoke.time)}", other)
 
 
 def _describe_updates(updates: Sequence[Operation]) -> list[Claim]:

@@ -60,8 +60,8 @@ def find_miss(kind: str, operations: Sequence[Operation], evidence: Evidence) ->
 def _missed_write(kind: str, witness: Operation, reader: Operation, on_key: Sequence[Operation]) -> Operation | None:
     """Returns the witness, or the write whose value it read, if the reader did not see that."""
     if witness.f in ADDITIONS:
-        return witness if kind == _LOST or (_is_listing(reader) and not shows(reader, witness)) else None
-    if _is_listing(witness) and _is_listing(reader):
+        return witness if kind == _LOST or (is_listing(reader) and not shows(reader, witness)) else None
+    if is_listing(witness) and is_listing(reader):
         missing = {*map(canonical, witness.value)} - {*map(canonical, reader.value)}
         added = [op for op in on_key if op.f in ADDITIONS and canonical(op.invoke.value) in missing]
         return next((op for op in added if op.outcome is EventType.OK), next(iter(added), None))
@@ -91,14 +91,14 @@ def _value_after(operation: Operation) -> Any:
     return operation.value[-1] if swapped else _value_before(operation)
 
 
-def _is_listing(operation: Operation) -> bool:
+def is_listing(operation: Operation) -> bool:
     return operation.f in READS and operation.outcome is EventType.OK and isinstance(operation.value, list)
 
 
 def shows(read: Operation, write: Operation) -> bool:
     """Returns True if a read returned the value of a write."""
     if write.f in ADDITIONS:
-        return _is_listing(read) and write.invoke.value in read.value
+        return is_listing(read) and write.invoke.value in read.value
     return read.f in READS and read.outcome is EventType.OK and writes(write, read.value)
 
 
@@ -112,7 +112,7 @@ def disappearance(miss: Miss, evidence: Evidence) -> tuple[Operation, Operation]
 
     last = max([write, *filter(counts, miss.sightings)], key=lambda operation: operation.invoked)
     later = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked and counts(op))
-    strict = (op for op in later if _is_listing(op) and op.invoke.read not in ("stale", "eventual"))
+    strict = (op for op in later if is_listing(op) and op.invoke.read not in ("stale", "eventual"))
     return last, next((op for op in strict if write.f in ADDITIONS and not shows(op, write)), reader)
 
 
@@ -137,7 +137,7 @@ def lost_additions(like: Operation, evidence: Evidence) -> list[Operation]:
     lost: list[Operation] = []
     for key in dict.fromkeys(op.key for op in evidence.operations if op.f == like.f):
         on_key = evidence.on_key(key)
-        final = next((op for op in reversed(on_key) if _is_listing(op)), None)
+        final = next((op for op in reversed(on_key) if is_listing(op)), None)
         if final is not None and all(op.f in (like.f, *OBSERVING) for op in on_key):
             kept = {*map(canonical, final.value)}
             done = (op for op in on_key if op.f == like.f and op.outcome is EventType.OK)

@@ -10,7 +10,7 @@ advance, `quiet_ns` is when the last fault ended, and `until_ns` is when the pau
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -59,72 +59,6 @@ def _when_stopped(pause: Pause, evidence: Evidence) -> str:
     return f"at {format_time(pause.advanced.earliest)}"
 
 
-def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
-    """Returns a sentence about the end of a pause, given when a read first showed further work."""
-    faults = [fault for fault in evidence.disruptions if fault.in_force and pause.until_ns <= fault.from_ns < seen_ns]
-    if not faults:
-        return f"Work resumed by {format_time(seen_ns)}"
-    crashes = [fault for fault in faults if crash_effect(fault)]
-    fault = crashes[-1] if crashes else faults[-1]
-    if not fault.id:  # only the final restart has none
-        return "Work resumed only after the final restart"
-    event = fault_event(fault, main_victim(fault), evidence)
-    return f"Work resumed only after {event.node} {event.text} {event.moment}"
-
-
-def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
-    """Explains a stall by the fault at which it began, and by what the workers or the replica logged since."""
-    stopped_ns, node = whole(anomaly.details.get("time")) or 0, anomaly.details.get("node")
-    replica = node if isinstance(node, str) else None
-    fault = _stopping_fault(stopped_ns, anomaly.operations, replica, evidence)
-    if fault is None:
-        return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
-    event = fault_event(fault, replica or main_victim(fault), evidence)
-    claims = [replace(event, text=event.as_sentence())]
-    # If a node was still down when that fault ended, work had no chance to resume, so either fault may be to blame.
-    for other in evidence.during(fault.until_ns, fault.until_ns):
-        if other is not fault and other.id and other.effective and crash_effect(other) and not replica:
-            event = fault_event(other, main_victim(other), evidence)
-            claims.append(replace(event, text=f", and {event.node} {event.text} {event.moment}"))
-    until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
-    # A worker may finish one more job after the error that stops it, so that error may precede the stall.
-    stopped_with_fault = stopped_ns < fault.until_ns + IN_PROGRESS_NS
-    since_ns = fault.from_ns if stopped_with_fault else stopped_ns - IN_PROGRESS_NS
-    claims += logged_reason(since_ns, until_ns, replica, evidence)
-    return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
-
-
-def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
-    """Quotes the first error that the replica or a worker logged in a period, or else a sole worker's last line.
-
-    A worker is a service that calls others, and that clients do not connect to."""
-    nodes = mappings(evidence.run.get("topology"))
-    workers = [str(node.get("name")) for node in nodes if node.get("calls") and not node.get("clients")]
-    last_lines = []
-    for node in [replica] if replica else workers:
-        lines = [line for line in evidence.log_lines(node) if line.text.strip()]
-        lines = [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
-        for position, line in enumerate(lines):
-            severity = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
-            if severity and _ERROR.search(severity[0]) and not NETWORK_ERROR.search(line.text):
-                return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
-        if timed := [line for line in lines if line.timestamp]:
-            last_lines.append(_quote(node, "last logged", timed[-1]))
-    return last_lines if len(workers) == 1 and not replica else []
-
-
-def _exception(following: Sequence[Line]) -> str:
-    """Returns the last line of the Python traceback with which these lines begin, if they do."""
-    if not following or not following[0].text.startswith("Traceback"):
-        return ""
-    return next((line.text for line in following[1:] if not line.text.startswith(" ")), "")
-
-
-def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
-    text = f". {node} {verb}: {log_message(line.text)}" + (f" ({plain(exception, 120)})" if exception else "")
-    return Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)
-
-
 def _stopping_fault(
     stopped_ns: int, operations: Sequence[int], replica: str | None, evidence: Evidence
 ) -> Fault | None:
@@ -151,3 +85,85 @@ def _last_end(pause: Pause, evidence: Evidence) -> str:
     if last is not None and crash_effect(last) and len(victims(last)) == 1 and last.until_ns == pause.quiet_ns:
         return f"{victims(last)[0]} returned"
     return "the last fault ended"
+
+
+def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
+    """Returns a sentence about the end of a pause, given when a read first showed further work."""
+    faults = [fault for fault in evidence.disruptions if fault.in_force and pause.until_ns <= fault.from_ns < seen_ns]
+    if not faults:
+        return f"Work resumed by {format_time(seen_ns)}"
+    crashes = [fault for fault in faults if crash_effect(fault)]
+    fault = crashes[-1] if crashes else faults[-1]
+    if not fault.id:  # only the final restart has none
+        return "Work resumed only after the final restart"
+    event = fault_event(fault, main_victim(fault), evidence)
+    return f"Work resumed only after {event.node} {event.text} {event.moment}"
+
+
+def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+    """Explains a stall by the fault at which it began, and by what the workers or the stalled replica logged since."""
+    stopped_ns = whole(anomaly.details.get("time")) or 0
+    until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
+    node = anomaly.details.get("node")
+    replica = node if isinstance(node, str) else None  # None if it is an application's work that stalled
+    fault = _stopping_fault(stopped_ns, anomaly.operations, replica, evidence)
+    if fault is None:
+        return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
+
+    event = fault_event(fault, replica or main_victim(fault), evidence)
+    claims = [replace(event, text=event.as_sentence())]
+    if not replica:
+        claims += _crashes_at_end_of(fault, evidence)
+    # A worker may finish one more job after the error that stops it, so that error may precede the stall.
+    stopped_with_fault = stopped_ns < fault.until_ns + IN_PROGRESS_NS
+    since_ns = fault.from_ns if stopped_with_fault else stopped_ns - IN_PROGRESS_NS
+    claims += logged_reason(since_ns, until_ns, replica, evidence)
+    return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
+
+
+def _crashes_at_end_of(fault: Fault, evidence: Evidence) -> Iterator[Claim]:
+    """Names the nodes that were down when a fault ended. Work had no chance to resume, so they may be to blame too."""
+    for other in evidence.during(fault.until_ns, fault.until_ns):
+        if other is not fault and other.id and other.effective and crash_effect(other):
+            event = fault_event(other, main_victim(other), evidence)
+            yield replace(event, text=f", and {event.node} {event.text} {event.moment}")
+
+
+def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
+    """Quotes the first error that the replica or a worker logged in a period, or else a sole worker's last line."""
+
+    def lines_of(node: str) -> list[Line]:
+        lines = [line for line in evidence.log_lines(node) if line.text.strip()]
+        return [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
+
+    if replica:
+        return _quote_first_error(replica, lines_of(replica))
+    nodes = mappings(evidence.run.get("topology"))
+    workers = [str(node.get("name")) for node in nodes if node.get("calls") and not node.get("clients")]
+    for worker in workers:
+        if error := _quote_first_error(worker, lines_of(worker)):
+            return error
+    if len(workers) != 1:
+        return []
+    timed = [line for line in lines_of(workers[0]) if line.timestamp]
+    return [_quote(workers[0], "last logged", timed[-1])] if timed else []
+
+
+def _quote_first_error(node: str, lines: Sequence[Line]) -> list[Claim]:
+    for position, line in enumerate(lines):
+        level = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
+        if level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(line.text):
+            return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
+    return []
+
+
+def _exception(following: Sequence[Line]) -> str:
+    """Returns the last line of the Python traceback with which these lines begin, if they do."""
+    if not following or not following[0].text.startswith("Traceback"):
+        return ""
+    return next((line.text for line in following[1:] if not line.text.startswith(" ")), "")
+
+
+def _quote(node: str, verb: str, line: Line, exception: str = "") -> Claim:
+    text = f". {node} {verb}: {log_message(line.text)}" + (f" ({plain(exception, 120)})" if exception else "")
+    return Claim(text=text, fact="logged", time=line.time, node=node, log_line=line.number)

@@ -15,6 +15,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
     NEAR_NS,
     REPLICATION_NS,
+    final_server,
     served_elsewhere,
     servers_of,
     victims,
@@ -41,12 +42,16 @@ class Suspects(NamedTuple):
         return max((end for _, end in self.periods.values()), default=0)
 
     @property
-    def last_correct_ns(self) -> int:
-        """When the data was last known to be correct: the start of the first of several operations, or else 0."""
+    def write_ns(self) -> int:
+        """When the missed or mishandled write was sent or last seen. Without such a write, the start of the run."""
         if len(self.events) < 2 or self.events[0].operation is None:
             return 0
         begin, _ = self.events[0].span_ns
         return begin
+
+    @property
+    def has_write(self) -> bool:
+        return self.write_ns > 0
 
     def distance_ns(self, begin: int, end: int) -> int:
         """Returns the time between a period and the closest event of the anomaly."""
@@ -97,7 +102,7 @@ def _last_served_ns(node: str, wrong: Operation, evidence: Evidence) -> int:
     on_key = evidence.on_key(wrong.key)
     for op in reversed(on_key):
         shows_data = op.outcome is EventType.OK and op.f not in BLIND_WRITES
-        if shows_data and op.returned < wrong.invoked and servers_of(op, evidence)[-1:] == [node]:
+        if shows_data and op.returned < wrong.invoked and final_server(op, evidence) == node:
             return op.invoke.time
     return on_key[0].invoke.time
 

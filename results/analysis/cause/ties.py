@@ -4,8 +4,8 @@ A tie is one way in which an event can be related to an anomaly, such as a fault
 `TIES` lists them from the strongest to the weakest, and each has a method of `_Finder` that finds its events. An event
 is mentioned only if it precedes the anomaly and has a tie, however suspicious it looks.
 
-The *suspects* are the nodes that may have misbehaved (suspects.py). Their `last_correct_ns` is when the missed or
-mishandled write was sent or last seen, or 0 if the anomaly has no such write.
+The *suspects* are the nodes that may have misbehaved, each with a period from when it was last known to be correct
+until it went wrong (suspects.py). Most anomalies are about a write that a read missed, and `write_ns` is its time.
 
 The chosen events form the account of a cause. It states what happened, and never that this was the reason.
 """
@@ -55,14 +55,17 @@ class _Finder:
     """Has one method for each way in which an event can be tied to an anomaly."""
 
     def __init__(self, suspects: Suspects, evidence: Evidence) -> None:
-        self._suspects, self._evidence = suspects, evidence
+        self._suspects = suspects
+        self._evidence = evidence
         self._operations = [event for event in suspects.events if event.operation is not None]
         self._replicas = {*(evidence.timelines or evidence.nodes)}
-        earlier = evidence.during(suspects.last_correct_ns - NEAR_NS, suspects.end_ns)
+        earlier = evidence.during(suspects.write_ns - NEAR_NS, suspects.end_ns)
         self._faults = [fault for fault in earlier if fault.effective and victims(fault)]
 
     def event(self, fault: Fault) -> Claim:
-        return fault_event(fault, (self._suspects.hit_by(fault) or victims(fault))[0], self._evidence)
+        """Describes a fault from the side of a suspect, if it hit one."""
+        nodes = self._suspects.hit_by(fault) or victims(fault)
+        return fault_event(fault, nodes[0], self._evidence)
 
     def _events(self, faults: Iterable[Fault]) -> list[Claim]:
         """Describes faults, beginning with those closest to an event of the anomaly, and among those the latest."""
@@ -78,7 +81,7 @@ class _Finder:
         if not key:
             return
         warning = warning_about(self._operations[-1], self._evidence)
-        if warning and warning.moment_ns >= self._suspects.last_correct_ns:
+        if warning and warning.moment_ns >= self._suspects.write_ns:
             yield warning
         if key.isdigit():  # a number in a file's name is a coincidence
             return
@@ -110,7 +113,7 @@ class _Finder:
     def undone_rename(self) -> Iterator[Claim]:
         """Only one power failure undid a rename on a suspect, which may have gone on with the old file."""
         for node, (begin, end) in self._suspects.periods.items():
-            since = min(begin, self._suspects.last_correct_ns or begin)
+            since = min(begin, self._suspects.write_ns) if self._suspects.has_write else begin
             faults = self._evidence.during(since, end)
             renames = [each for fault in faults for each in damage_of(fault, node) if each.undone == RENAMING]
             if len({each.fault.id for each in renames}) == 1:
@@ -120,7 +123,7 @@ class _Finder:
     def replaced_data(self) -> Iterator[Claim]:
         """A suspect installed a snapshot, or rolled its log back, since it was last correct."""
         lines = [
-            last_line([node], REPLACED_DATA, max(begin, self._suspects.last_correct_ns), end, self._evidence)
+            last_line([node], REPLACED_DATA, max(begin, self._suspects.write_ns), end, self._evidence)
             for node, (begin, end) in self._suspects.periods.items()
         ]
         for line in sorted(filter(None, lines), key=lambda line: -line.moment_ns):
@@ -131,27 +134,28 @@ class _Finder:
         """Most replicas lost their unsynced data since the write."""
         for fault in reversed(self._faults):
             hits_most = 2 * len(self._replicas.intersection(victims(fault))) > len(self._replicas)
-            is_later = 0 < self._suspects.last_correct_ns <= fault.onset().latest
+            is_later = self._suspects.has_write and self._suspects.write_ns <= fault.onset().latest
             if Effect.LOSES_UNSYNCED_DATA in fault.effects and hits_most and is_later:
                 yield self.event(fault)
 
     def only_outage(self) -> Iterator[Claim]:
-        """There was only one outage since a missed write, and it hit a suspect.
-
-        Without a missed write, outages count from when a suspect was last correct, and that one must be a crash."""
-        begins = [begin + NEAR_NS for begin, _ in self._suspects.periods.values()]  # without the periods' margin
-        since = self._suspects.last_correct_ns or min(begins, default=0)
-        outages = [each for each in self._evidence.during(since, self._suspects.end_ns) if each.effects & OUTAGES]
-        is_only = len(outages) == 1 and outages[0].effective and self._suspects.hit_by(outages[0])
-        has_missed_write = bool(self._suspects.last_correct_ns)
-        if is_only and (has_missed_write or crash_effect(outages[0])):
+        """The only outage since the write hit a suspect. If the anomaly has no write, that outage must be a crash."""
+        suspects = self._suspects
+        if suspects.has_write:
+            since = suspects.write_ns
+        else:  # each period begins NEAR_NS before its suspect was last correct
+            since = min((begin + NEAR_NS for begin, _ in suspects.periods.values()), default=0)
+        outages = [fault for fault in self._evidence.during(since, suspects.end_ns) if fault.effects & OUTAGES]
+        if len(outages) != 1 or not outages[0].effective or not suspects.hit_by(outages[0]):
+            return
+        if suspects.has_write or crash_effect(outages[0]):
             yield self.event(outages[0])
 
     def new_leader(self) -> Iterator[Claim]:
-        """A suspect had only just been elected."""
+        """A suspect had only just been elected. The outage of the previous leader is included."""
         end = self._suspects.end_ns
         election = recent_election(end, self._evidence) if self._operations else None
-        since = max(end - POLL_NS, self._suspects.last_correct_ns)
+        since = max(end - POLL_NS, self._suspects.write_ns)
         if election and election.node in self._suspects.periods and election.moment_ns >= since:
             delay = format_duration(end - election.moment_ns)
             yield replace(election, text=f"{election.text} {delay} before the wrong result")
@@ -180,8 +184,9 @@ class _Finder:
 
     def faults_on_replica(self) -> list[Claim]:
         """Another replica had a fault since the write."""
-        since = self._suspects.last_correct_ns
-        active = self._evidence.during(since, self._suspects.end_ns, self._faults) if since else []
+        if not self._suspects.has_write:
+            return []
+        active = self._evidence.during(self._suspects.write_ns, self._suspects.end_ns, self._faults)
         return self._events(each for each in active if self._replicas.intersection(victims(each)))
 
 
@@ -250,11 +255,8 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
     """Gives a cause its account: the anomaly's own events, the faults that it cites, and the best of the others."""
     finder = _Finder(suspects, evidence)
     tied = _tied_events(TIES, finder, suspects)
-    # A cited fault keeps the wording of its tie, if it has one. The id of the final restart is empty.
-    tied_faults = {event.fault or "": event for _, event in tied if event.fact == "fault"}
     cited = [fault for fault in cited_faults(cause.claims, evidence) if victims(fault)]
-    account = [*reversed(suspects.events)]
-    account += [tied_faults.get(fault.id) or finder.event(fault) for fault in cited]
+    account = [*reversed(suspects.events), *(_describe_cited(fault, tied, finder) for fault in cited)]
     for tie, event in tied:
         limit = len(suspects.events) + MIN_CONTEXT if tie.is_weak else MAX_EVENTS
         if event not in account and len(account) < limit:
@@ -262,6 +264,14 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
     if cause.is_known and suspects.events:
         cause = _with_second_sentence(cause, tied, says_little=not cited and len(cause.sentences) == 1)
     return replace(cause, account=tuple(account), log_lines=tuple(event for event in account if event.log_line))
+
+
+def _describe_cited(fault: Fault, tied: Sequence[_TiedEvent], finder: _Finder) -> Claim:
+    """Reuses the wording of the fault's tie if it has one, since that may say more."""
+    for _, event in reversed(tied):
+        if event.fact == "fault" and (event.fault or "") == fault.id:  # the id of the final restart is empty
+            return event
+    return finder.event(fault)
 
 
 def _with_second_sentence(cause: Cause, tied: Sequence[_TiedEvent], *, says_little: bool) -> Cause:

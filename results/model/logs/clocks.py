@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from functools import cached_property
-from itertools import chain, pairwise
+from itertools import pairwise
 from statistics import median_low
 from typing import Any, Final, NamedTuple
 
@@ -115,50 +115,57 @@ def node_clock(
     whole_run = Piece(-SLACK_NS, end_ns + SLACK_NS, [_CORRECT])
     if node is None or backend.simulated:
         return Clock(base_ns, [whole_run], simulated=node is not None)
-    # A clock fault that names no targets may have hit any node.
-    skews = [
-        fault
-        for fault in faults
-        if fault.in_force and Effect.SKEWS_CLOCK in fault.effects and node in (fault.names("targets") or [node])
-    ]
+    skews = [fault for fault in faults if _may_have_skewed(fault, node)]
     if skews:
         # A reading from a clock that was ahead must not be mistaken for a time long after the logs were collected.
         ends = [whole(phase.get("end")) or 0 for phase in mappings(run.get("phases"))]
         whole_run = whole_run._replace(end=max([end_ns, *ends]) + COLLECTION_NS)
+    pieces = [whole_run]
+    for fault in skews:
+        pieces += _injected(fault, whole_run.end)
+
+    # Even without a fault, the clock may run at another rate, or belong to another machine. Polls measure that.
     drifts = node in mapping(run.get("clock_rates"))
-    differs = drifts or not backend.shares_clock  # from the harness's clock, even without a fault
+    differs = drifts or not backend.shares_clock
     polls = _polled_offsets(node, statuses, skews, end_ns) if differs else []
-    # The first source is a correct clock. Each clock fault adds one, and so does what the polls measured.
-    sources = [[whole_run]] + [list(_injected(fault, whole_run.end)) for fault in skews]
-    if polls:
+    if polls and drifts:
+        pieces += _drifting(polls)
+    elif polls:
         constant = median_low(offset for _, offset in polls)
-        sources.append([*_drifting(polls)] if drifts else [whole_run._replace(offsets=[(constant, constant)])])
-    return Clock(base_ns, _sum(sources), skewed=bool(skews), measured=bool(polls), foreign=differs and not polls)
+        pieces.append(whole_run._replace(offsets=[(constant, constant)]))
+    return Clock(base_ns, _sum(pieces), skewed=bool(skews), measured=bool(polls), foreign=differs and not polls)
+
+
+def _may_have_skewed(fault: Fault, node: str) -> bool:
+    targets = fault.names("targets") or [node]  # a fault that names no targets may have hit any node
+    return fault.in_force and Effect.SKEWS_CLOCK in fault.effects and node in targets
 
 
 def _injected(fault: Fault, end_ns: int) -> Iterator[Piece]:
-    """Yields the offsets that one fault added to a clock.
-
-    A jump has `offset_s`. A strobe also has `period_s`, and alternates with the correct time. A drift adds `step_s`
-    once per `period_s`. Outside the period in which the fault was surely active, the clock may also be correct."""
-    value, begin, end = fault.details, fault.from_ns, fault.to_ns(end_ns)
-    offset, step, period = (_nanoseconds(value.get(name)) for name in ("offset_s", "step_s", "period_s"))
-    sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)  # else never surely active
+    """Yields the offsets that one fault added to a clock."""
+    begin, end = fault.from_ns, fault.to_ns(end_ns)
+    sure_begin, sure_end = fault.surely_ns(end_ns) if fault.effective else (end, end)
     # A drift is divided into pieces, because its possible offset grows over time.
-    piece_ns = max(NS, (end - begin) // MAX_DRIFT_PIECES) if step else UNBOUNDED_NS
+    is_drift = _nanoseconds(fault.details.get("step_s"))
+    piece_ns = max(NS, (end - begin) // MAX_DRIFT_PIECES) if is_drift else UNBOUNDED_NS
     edges = sorted({sure_begin, sure_end, end, *range(begin, end, piece_ns)})
     for since, until in pairwise(edges):
-        may_be_correct = since < sure_begin or until > sure_end
-        if step and period and period > 0:
-            # Steps are at least one period apart, and further on a busy machine. So only the first is certain.
-            most = step * (1 + (until - begin) // period)
-            offsets = (min(step, most), max(step, most))
-        elif offset is not None:
-            offsets = (offset, offset)
-            may_be_correct = may_be_correct or period is not None  # a strobe
-        else:
-            offsets = _UNKNOWN
-        yield Piece(since, until, [_CORRECT, offsets] if may_be_correct else [offsets])
+        offsets = _offsets_while_active(fault, elapsed_ns=until - begin)
+        is_surely_active = sure_begin <= since and until <= sure_end
+        yield Piece(since, until, offsets if is_surely_active else [_CORRECT, *offsets])
+
+
+def _offsets_while_active(fault: Fault, elapsed_ns: int) -> list[Range]:
+    offset, step, period = (_nanoseconds(fault.details.get(name)) for name in ("offset_s", "step_s", "period_s"))
+    if step and period and period > 0:
+        # A drift adds one step per period, or fewer on a busy machine. So only the first step is certain.
+        most = step * (1 + elapsed_ns // period)
+        return [(min(step, most), max(step, most))]
+    if offset is None:
+        return [_UNKNOWN]
+    if period is not None:  # a strobe alternates with the correct time
+        return [_CORRECT, (offset, offset)]
+    return [(offset, offset)]
 
 
 def _nanoseconds(seconds: Any) -> int | None:
@@ -189,11 +196,11 @@ def _drifting(polls: Sequence[tuple[int, int]]) -> Iterator[Piece]:
     yield Piece(time, time + SLACK_NS, [(min(0, 2 * last), max(0, 2 * last))])
 
 
-def _sum(sources: Sequence[Sequence[Piece]]) -> list[Piece]:
-    """Adds up independent offsets. The pieces of one source are in order and do not overlap."""
-    edges = sorted({time for piece in chain.from_iterable(sources) for time in (piece.begin, piece.end)})
+def _sum(pieces: Sequence[Piece]) -> list[Piece]:
+    """Returns consecutive pieces in which the offsets of overlapping ones are added up."""
+    edges = sorted({time for piece in pieces for time in (piece.begin, piece.end)})
     totals: list[list[Range]] = [[_CORRECT] for _ in edges[1:]]  # the offsets between each two edges
-    for piece in chain.from_iterable(sources):
+    for piece in pieces:
         for position in range(bisect_left(edges, piece.begin), bisect_left(edges, piece.end)):
             sums = sorted({(low + a, high + b) for low, high in totals[position] for a, b in piece.offsets})
             if len(sums) > MAX_OFFSETS:  # one range that covers them all

@@ -112,24 +112,21 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     stamps = [_timestamp(text, clock) for _, text in lines]
     zone_ns = _zone(next(filter(None, stamps), None), clock)
     candidates = [[] if stamp is None else _true_times(stamp, zone_ns, clock) for stamp in stamps]
+
     for position, (number, _) in enumerate(lines):  # a line without a timestamp may have a recorded time
         time_ns = _recorded_time(number, clock) if stamps[position] is None else None
         if time_ns is not None:
-            stamps[position] = Timestamp(time_ns, DISORDER_NS, 0)
+            stamps[position] = Timestamp(time_ns, resolution=DISORDER_NS, end=0)
             candidates[position] = [(time_ns, time_ns + DISORDER_NS)]
     if len(clock.pieces) > 1:  # the clock was skewed, so a timestamp may be ambiguous
-        candidates = _drop_early(candidates)
-        candidates = _mirror(_drop_early(_mirror(candidates)))  # likewise drops the times that lie after a later line
-    upper_bounds = _upper_bounds(candidates)
-    first_periods = next(filter(None, candidates), None)
-    time = None if first_periods is None else _estimate(first_periods, -UNBOUNDED_NS)
-    earliest = -UNBOUNDED_NS
+        candidates = _drop_late(_drop_early(candidates))
+
+    times = _estimates(candidates)
+    bounds = [(-UNBOUNDED_NS, UNBOUNDED_NS)] * len(lines) if clock.foreign else _bounds(candidates)
     placed = []
-    for (number, text), stamp, periods, latest in zip(lines, stamps, candidates, upper_bounds, strict=True):
-        if periods and time is not None:
-            time, earliest = _estimate(periods, time), periods[0][0]
-        bounds = (-UNBOUNDED_NS, UNBOUNDED_NS) if clock.foreign else (earliest, max(earliest, latest))
-        placed.append(Line(number, text, time, *bounds, stamp if periods else None))
+    for position, (number, text) in enumerate(lines):
+        usable_stamp = stamps[position] if candidates[position] else None
+        placed.append(Line(number, text, times[position], *bounds[position], usable_stamp))
     return TimedLog(placed, zone_ns)
 
 
@@ -179,18 +176,41 @@ def _drop_early(candidates: Sequence[list[Range]]) -> list[list[Range]]:
     return kept
 
 
+def _drop_late(candidates: Sequence[list[Range]]) -> list[list[Range]]:
+    """Removes the times that lie after a later line."""
+    return _mirror(_drop_early(_mirror(candidates)))
+
+
 def _mirror(candidates: Sequence[list[Range]]) -> list[list[Range]]:
     """Reverses the direction of time."""
     return [sorted((-end, -begin) for begin, end in periods) for periods in reversed(candidates)]
 
 
-def _upper_bounds(candidates: Sequence[list[Range]]) -> list[int]:
-    """Returns the latest time of each line. A line without a time is bounded by the next one that has one."""
-    bounds, latest = [], UNBOUNDED_NS
+def _bounds(candidates: Sequence[list[Range]]) -> list[Range]:
+    """Returns the earliest and latest time of each line. One without candidates is bounded by its neighbours."""
+    upper_bounds, latest = [], UNBOUNDED_NS
     for periods in reversed(candidates):
         latest = max((end for _, end in periods), default=latest)
-        bounds.append(latest)
-    return bounds[::-1]
+        upper_bounds.append(latest)
+    bounds, earliest = [], -UNBOUNDED_NS
+    for periods, latest in zip(candidates, reversed(upper_bounds), strict=True):
+        if periods:
+            earliest, _ = periods[0]
+        bounds.append((earliest, max(earliest, latest)))
+    return bounds
+
+
+def _estimates(candidates: Sequence[list[Range]]) -> Sequence[int | None]:
+    """Returns the likeliest time of each line. One without candidates takes the time of the line before it."""
+    first_periods = next(filter(None, candidates), None)
+    if first_periods is None:
+        return [None] * len(candidates)
+    times, time = [], _estimate(first_periods, previous=-UNBOUNDED_NS)
+    for periods in candidates:
+        if periods:
+            time = _estimate(periods, previous=time)
+        times.append(time)
+    return times
 
 
 def _estimate(periods: Sequence[Range], previous: int) -> int:

@@ -1,0 +1,124 @@
+"""Works out when a crashed server last responded, when it first failed, and whether it ever started again."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
+from typing import Any, Final
+
+from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, ServerExit
+from raftstorm.results.analysis.cause.direct_violations import crash_error
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.formatting import format_time
+from raftstorm.results.storage.claims import FAILURE, Claim
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.untrusted_values import listing, plain, whole
+
+LAST_RESPONSE: Final = "last-response"
+
+
+def served_times(nodes: Sequence[str], evidence: Evidence) -> list[int]:
+    return [op.done_ns for op in evidence.operations if op.outcome is EventType.OK and op.node in nodes]
+
+
+def crash_time(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
+    """Returns the time of an exit, or else that of the log line which reports the crash."""
+    time = whole(anomaly.details.get("time"))
+    node, number = anomaly.details.get("node"), whole(anomaly.details.get("line"))
+    if time is not None or number is None or not isinstance(node, str):
+        return time
+    lines = evidence.log_lines(node)[number - 1 : number]
+    return lines[0].time if lines else None
+
+
+class Crash:
+    """What is known about a server around the crash that an anomaly reports at `time`."""
+
+    def __init__(self, anomaly: StoredAnomaly, time: int, evidence: Evidence) -> None:
+        self._anomaly = anomaly
+        self._evidence = evidence
+        self.node = plain(anomaly.details.get("node"), 200)
+        self.error = crash_error(anomaly) or anomaly.text
+        self.exits = [_read_exit(stored) for stored in evidence.exits if stored.get("node") == self.node]
+        self._responses_ns = self._response_times()
+        self._responded_ns = max((response for response in self._responses_ns if response < time), default=None)
+        """The last response before the crash."""
+        self._repeats = self._same_exits(time)
+        """The crash and its repetitions: all exits with its code since that response."""
+        self.failed_ns = min([time, *(repeat.time for repeat in self._repeats)])
+        self.healthy_until_ns = self.failed_ns if self._responded_ns is None else self._responded_ns
+
+    @property
+    def cannot_restart(self) -> bool:
+        """True if the server exited repeatedly, and has not responded since its last start."""
+        return len(self._repeats) > 1 and max(self._responses_ns, default=0) < self._repeats[-1].started
+
+    @property
+    def _failed_to_start(self) -> bool:
+        """True if even the first of the processes that exited never responded."""
+        return self.cannot_restart and (self._responded_ns or 0) < self._repeats[0].started
+
+    def _response_times(self) -> list[int]:
+        """Returns when the node answered status polls and served requests.
+
+        A client may follow a redirect unnoticed. So if the node seems to have answered a poll while it was down, all
+        its polls are disregarded, and likewise for requests."""
+        credible = []
+        for times in (self._poll_times(), served_times([self.node], self._evidence)):
+            if not any(map(self._was_down, times)):
+                credible += times
+        return credible
+
+    def _poll_times(self) -> list[int]:
+        """Returns when the node answered status polls, except where a restarted server failed right afterwards."""
+        timeline = self._evidence.node_timelines.get(self.node)
+        states = timeline.states if timeline else ()
+        # A state with a line comes from a trace rather than a poll.
+        polls = [state.time for state in states if state.role != UNAVAILABLE and not state.line]
+        for process in self.exits[1:]:
+            answered = {time for time in polls if process.started <= time <= process.time}
+            if process.code not in ORDERLY_CODES and answered and process.time - min(answered) < NEAR_NS:
+                polls = [time for time in polls if time not in answered]
+        return polls
+
+    def _was_down(self, time: int) -> bool:
+        return any(old.time + REPLICATION_NS < time < new.started for old, new in pairwise(self.exits))
+
+    def _same_exits(self, time: int) -> list[ServerExit]:
+        # Exits during a fault that restarts the server are no anomalies, so the reported one need not be the first.
+        reported = next((each for each in self.exits if time - REPLICATION_NS <= each.time <= time + NEAR_NS), None)
+        if reported is None or reported.code in ORDERLY_CODES:
+            return []
+        return [each for each in self.exits if each.code == reported.code and each.time >= (self._responded_ns or 0)]
+
+    def sentence(self, prefix: str) -> Claim:
+        """Says when the server last responded, and when it failed."""
+        verb = "has failed at every start since" if self._failed_to_start else "failed at"
+        failed = f"{verb} {format_time(self.failed_ns)}"
+        if self._responded_ns is None:
+            fact, text = "", f"{prefix}{self.node} {failed}"
+        else:
+            fact = LAST_RESPONSE
+            text = f"{prefix}{self.node} last responded at {format_time(self._responded_ns)}, and {failed}"
+        return Claim(text=text, fact=fact, node=self.node, time=self.healthy_until_ns, until=self.failed_ns)
+
+    def event(self) -> Claim:
+        """Returns the crash as the last event of its cause's account."""
+        if self._failed_to_start:
+            text = "failed to start"
+        elif self._repeats or "exit_code" in self._anomaly.details:
+            text = "crashed"
+        else:
+            text = "logged the failure"
+        if len(self._repeats) > 1:
+            text += f", the first of at least {len(self._repeats)} times"
+        return Claim(text=text, fact=FAILURE, node=self.node, time=self.failed_ns)
+
+
+def _read_exit(stored: Mapping[str, Any]) -> ServerExit:
+    time, started, code = (whole(stored.get(name)) or 0 for name in ("time", "started", "code"))
+    log = [*map(str, listing(stored.get("log")))]
+    return ServerExit(node="", code=code, started=started, earliest=time, time=time, log=log)
