@@ -43,37 +43,46 @@ class _Question(NamedTuple):
     operations: Sequence[Operation]
     meanings: Sequence[str]
     """Keys of `_MEANINGS`. The first and likeliest is always "absent"."""
-    role: str
+    result_field: str
     """The field that holds the response, as --map names it, such as "output" or "error"."""
     text: str
     """The response, as --map spells it."""
 
+    @property
+    def is_failure_without_reason(self) -> bool:
+        return self.result_field == "type"
+
 
 def check_empty_results(history: History, initial: Any, check: Check, *, redelivers: bool) -> list[Result]:
-    """Checks a history of a queue or a stack. Raises HistoryError for a batch, unless the model `redelivers`."""
+    """Checks a history of a queue or a stack. `redelivers` is true for the model total-queue.
+
+    With any other model, a removal that returns several elements raises HistoryError."""
     operations, mapping = history.operations, FieldMap.parse(history.mapping)
     added = {canonical(op.value) for op in operations if op.f in (*ADDITIONS, "push")}
     added.update(map(canonical, initial or ()))
     removals = [op for op in operations if op.f in REMOVALS and op.completion is not None]
-    role = "output" if "output" in mapping.fields else "value"
+    result_field = "output" if "output" in mapping.fields else "value"
 
     rewritten: list[Event] = []
-    lists, unexplained = [], []
+    list_results, unexplained = [], []
     for op in removals:
-        if not _returns_non_element(op, added) or mapping.meaning(role, spelling(_result(op)), op.f):
+        if not _returns_non_element(op, added) or mapping.meaning(result_field, spelling(_result(op)), op.f):
             continue  # the result is an element or null, or --map has explained it
         if meaning := _evident_meaning(op):
             rewritten.append(_with_meaning(op, meaning))
         elif op.outcome is _OK and isinstance(op.value, list):
-            lists.append(op)
+            list_results.append(op)
         elif op.outcome is _OK:
             unexplained.append(op)
-    rewritten += _unpack_batches(history, removals, lists, added, redelivers)
+    batches = _find_batches(list_results, added)
+    if not redelivers:
+        _reject_long_batches(history, batches)
+    rewritten += _rewrite_batches(batches, removals)
 
-    questions = list(_markers(unexplained, added, role))
-    for question in _failures(removals, mapping, role):
-        says_queue_is_empty = question.role != "type"  # that role stands for a failure without a reason
-        if redelivers and says_queue_is_empty:  # it is no anomaly if an element stays hidden for a while
+    questions = list(_marker_questions(unexplained, added, result_field))
+    for question in _failure_questions(removals, mapping, result_field):
+        # A queue that redelivers may hide its elements for a while, so an error that says "empty" can be believed.
+        if redelivers and not question.is_failure_without_reason:
             rewritten += [_with_meaning(op, "absent") for op in question.operations]
         else:
             questions.append(question)
@@ -81,7 +90,7 @@ def check_empty_results(history: History, initial: Any, check: Check, *, redeliv
 
 
 def _result(op: Operation) -> Any:
-    return op.completion and op.completion.value
+    return op.completion.value if op.completion else None
 
 
 def _returns_non_element(op: Operation, added: Set[Hashable]) -> bool:
@@ -92,8 +101,10 @@ def _returns_non_element(op: Operation, added: Set[Hashable]) -> bool:
 def _with_meaning(op: Operation, meaning: str) -> Event:
     """Returns a removal's completion, rewritten to have one of the `_MEANINGS`."""
     assert op.completion is not None
-    if meaning in ("absent", "info"):
-        return replace(op.completion, type=_OK if meaning == "absent" else _INFO, value=None)
+    if meaning == "absent":
+        return replace(op.completion, type=_OK, value=None)
+    if meaning == "info":
+        return replace(op.completion, type=_INFO, value=None)
     return op.completion
 
 
@@ -107,72 +118,93 @@ def _evident_meaning(op: Operation) -> str | None:
     return "info" if is_word and likely_meaning(spelling(op.value)) == "info" else None
 
 
-def _unpack_batches(
-    history: History, removals: Sequence[Operation], lists: Sequence[Operation], added: Set[Hashable], allowed: bool
-) -> Iterator[Event]:
-    """Rewrites the removals in `lists`, which returned a list of elements.
+def _find_batches(list_results: Sequence[Operation], added: Set[Hashable]) -> Sequence[Operation]:
+    """Returns the removals whose result is a list of elements, rather than one corrupt element that is a list."""
+    # `canonical` turns a list into a tuple that starts with "array".
+    elements_are_lists = any(isinstance(element, tuple) and element[0] == "array" for element in added)
+    if not elements_are_lists:
+        return list_results
+    return [op for op in list_results if all(canonical(element) in added for element in op.value)]
 
-    If no list has more than one element, each becomes that element or null. Otherwise the removals become batch
-    operations if those are `allowed`, and HistoryError is raised if not."""
-    elements_are_lists = any(isinstance(each, tuple) and each[0] == "array" for each in added)  # see `canonical`
-    batches = [op for op in lists if not elements_are_lists or all(canonical(each) in added for each in op.value)]
-    long_batch = next((op for op in batches if len(op.value) > 1), None)
-    if long_batch is None:
+
+def _reject_long_batches(history: History, batches: Sequence[Operation]) -> None:
+    for op in batches:
+        if len(op.value) > 1:
+            raise HistoryError(
+                history.line_of(op.returned),
+                f"the {op.f} returns several elements, which only --model total-queue can check; "
+                "it assumes that duplicates and any order are fine",
+            )
+
+
+def _rewrite_batches(batches: Sequence[Operation], removals: Sequence[Operation]) -> Iterator[Event]:
+    """Rewrites the results [x] to x and [] to null. If any list is longer, renames the operations to BATCH instead."""
+    if all(len(op.value) <= 1 for op in batches):
         for op in batches:
-            if op.completion:
-                yield replace(op.completion, value=op.value[0] if op.value else None)
-    elif allowed:
-        listed = {op.invoked for op in batches}
-        for op in removals:
-            if op.completion and (op.invoked in listed or op.outcome is _INFO):
-                yield from (replace(op.invoke, f=BATCH), replace(op.completion, f=BATCH))
-    else:
-        why = f"the {long_batch.f} returns several elements, which only --model total-queue can check"
-        raise HistoryError(
-            history.line_of(long_batch.returned), f"{why}; it assumes that duplicates and any order are fine"
-        )
+            assert op.completion is not None
+            yield replace(op.completion, value=op.value[0] if op.value else None)
+        return
+    batch_invocations = {op.invoked for op in batches}
+    for op in removals:
+        assert op.completion is not None
+        if op.invoked in batch_invocations or op.outcome is _INFO:  # an indeterminate removal may be a batch too
+            yield replace(op.invoke, f=BATCH)
+            yield replace(op.completion, f=BATCH)
 
 
-def _markers(unexplained: Sequence[Operation], added: Set[Hashable], role: str) -> Iterator[_Question]:
+def _marker_questions(unexplained: Sequence[Operation], added: Set[Hashable], result_field: str) -> Iterator[_Question]:
     """Yields the results that may be markers rather than corrupt elements.
 
     Those are 0 and -1, and any value that is repeated or that looks unlike all elements."""
     counts = Counter(canonical(op.value) for op in unexplained)
     if not 0 < len(counts) <= MAX_MARKERS:
         return
-    shapes = {shape(str(each)) for each in added}
+    shapes = {shape(str(element)) for element in added}
     for marker, count in counts.items():
         is_usual = marker in (0, -1)
         if is_usual or count > 1 or shape(str(marker)) not in shapes:
             matching = [op for op in unexplained if canonical(op.value) == marker]
             meanings = ("absent", "ok") if is_usual else ("absent", "info", "ok")
             subject = f"a {matching[0].f} that returns {value(matching[0].value)}"
-            yield _Question(subject, matching, meanings, role, spelling(matching[0].value))
+            yield _Question(subject, matching, meanings, result_field, spelling(matching[0].value))
 
 
-def _failures(removals: Sequence[Operation], mapping: FieldMap, role: str) -> Iterator[_Question]:
-    """Yields the failures that may stand for an empty queue: they say so, or the file has no other way to say it."""
-    failed: dict[tuple[str, str], list[Operation]] = defaultdict(list)
+def _failure_questions(removals: Sequence[Operation], mapping: FieldMap, result_field: str) -> Iterator[_Question]:
+    """Yields the failures that may stand for an empty queue, unless --map has explained them."""
+    failures = _group_failures(removals, result_field)
+    has_null_results = any(op.value is None for op in removals if op.outcome is _OK)
+    # A file with only one kind of failure and no null results has no other way to record an empty queue.
+    may_fail_when_empty = len(failures) == 1 and "type" in mapping.fields and not has_null_results
+    for (field, reason), operations in failures.items():
+        f = operations[0].f
+        if reason:
+            if says_empty(reason) and not mapping.meaning(field, reason, f):
+                yield _Question(f"a {f} that fails with {reason!r}", operations, ("absent", "fail"), field, reason)
+        elif may_fail_when_empty:
+            has_map_entry = any(scope.startswith(f"{f}:") for scope in mapping.values)
+            if not has_map_entry:
+                yield _Question(f"a {f} that fails without a reason", operations, ("absent", "fail"), "type", "fail")
+
+
+def _group_failures(removals: Sequence[Operation], result_field: str) -> dict[tuple[str, str], list[Operation]]:
+    """Groups the failed removals by a field and the reason in that field, such as ("error", "empty")."""
+    failures = defaultdict(list)
     for op in removals:
         if op.outcome is _FAIL and op.completion:
-            field, reason = ("error", op.completion.error) if op.completion.error else (role, op.completion.value)
-            failed[field, spelling(reason)].append(op)
-    has_null_results = any(op.value is None for op in removals if op.outcome is _OK)
-    has_no_other_way = len(failed) == 1 and "type" in mapping.fields and not has_null_results
-    for (field, text), matching in failed.items():
-        f = matching[0].f
-        is_mapped = any(scope.startswith(f"{f}:") for scope in mapping.values)
-        if text and says_empty(text) and not mapping.meaning(field, text, f):
-            yield _Question(f"a {f} that fails with {text!r}", matching, ("absent", "fail"), field, text)
-        elif not text and has_no_other_way and not is_mapped:
-            yield _Question(f"a {f} that fails without a reason", matching, ("absent", "fail"), "type", "fail")
+            if op.completion.error:
+                failures["error", spelling(op.completion.error)].append(op)
+            else:
+                failures[result_field, spelling(op.completion.value)].append(op)
+    return failures
 
 
 def _check_each_meaning(
     history: History, rewritten: Sequence[Event], questions: Sequence[_Question], check: Check
 ) -> list[Result]:
     """Checks the history with all questions answered "absent", and then with each other answer to one question."""
-    events = [*rewritten, *(_with_meaning(op, "absent") for question in questions for op in question.operations)]
+    events = list(rewritten)
+    for question in questions:
+        events += [_with_meaning(op, "absent") for op in question.operations]
     results = check(history.with_events(events))
     for question in questions:
         verdicts = {"absent": verdict_of(results)}
@@ -182,19 +214,19 @@ def _check_each_meaning(
         if len({*verdicts.values()}) > 1:
             answers = []
             for meaning, verdict in verdicts.items():
-                answer = f"{_option(history, question, meaning)} if {_MEANINGS[meaning]}"
+                answer = f"{_map_option(history, question, meaning)} if {_MEANINGS[meaning]}"
                 answers.append(f"{answer} ({verdict})" if len(questions) == 1 else answer)
             return withhold(results, f"the verdict depends on {question.subject}: pass {', or '.join(answers)}")
     return results
 
 
-def _option(history: History, question: _Question, meaning: str) -> str:
+def _map_option(history: History, question: _Question, meaning: str) -> str:
     """Returns the user's --map option, with the entry that gives the response in question this meaning."""
-    # The field `type` has no meaning "absent". There, an empty queue is a success without a value.
-    name = "ok" if (question.role, meaning) == ("type", "absent") else meaning
-    entry = f"{question.operations[0].f}:{question.role}.{name}={as_pattern(question.text)}"
+    if question.is_failure_without_reason and meaning == "absent":
+        meaning = "ok"  # --map has no `type.absent`, but a success without a value means the same
+    entry = f"{question.operations[0].f}:{question.result_field}.{meaning}={as_pattern(question.text)}"
     if history.readings:
         return history.readings.option(entry)
     # A field that already has its standard name needs no entry.
-    given = {ours: theirs for ours, theirs in history.mapping.items() if theirs != [ours]}
-    return FieldMap.parse(given).option(entry)
+    renamed_fields = {standard: in_file for standard, in_file in history.mapping.items() if in_file != [standard]}
+    return FieldMap.parse(renamed_fields).option(entry)

@@ -6,7 +6,7 @@ than checking a short history.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -55,7 +55,7 @@ class Model:
     empty: Any = None
     """The value that a read of nil stands for: the object does not exist yet."""
     rewrites: Mapping[str, Mapping[str, Any]] = field(default_factory=dict)
-    """Operations that are checked as another one, with the event fields to replace."""
+    """The event fields to replace, by operation. For example, {"get": {"f": "read"}} checks each get as a read."""
     booleans: Collection[str] = ()
     """The updates that may return whether they had an effect. `boolean_checker` handles such histories."""
     boolean_checker: Callable[[Any], Checker] | None = None
@@ -168,9 +168,9 @@ def object_model(name: str, about: str, *functions: str, **fields: Any) -> Model
     """Creates the entry for a sequential specification in checkers/models."""
 
     def accept(initial: Any) -> None:
-        from raftstorm.checkers.models import MODELS
+        from raftstorm.checkers.models import MODELS as SPECIFICATIONS
 
-        MODELS[name].initial_calls(initial)
+        SPECIFICATIONS[name].initial_calls(initial)  # raises ValueError for an invalid initial value
 
     def checker(initial: Any) -> Checker:
         from raftstorm.checkers.objects import ObjectLinearizability
@@ -310,23 +310,33 @@ def infer_model(history: History) -> str:
 
 
 def _candidates(history: History) -> Sequence[str]:
-    """Returns the models that fit the names of a history's operations and, where those are ambiguous, their values."""
+    return _models_by_values(history) or _models_by_names(history.functions)
+
+
+def _models_by_names(functions: Set[str]) -> Sequence[str]:
+    """Returns the models that have all of these operations."""
+    models = [name for name, model in MODELS.items() if functions <= set(model.functions)]
+    if not models and {"send", "poll"} <= functions:
+        return ("kafka",)  # the check then reports which operation is not supported
+    if "remove" in functions and "set" in models:
+        return ("set",)
+    return models
+
+
+def _models_by_values(history: History) -> Sequence[str]:
+    """Uses the values to choose among models whose operations have the same names. Returns () if that does not help."""
     functions = history.functions
-    may_be_transactions = "txn" in functions and functions <= {"txn", *MODELS["kafka"].functions}
-    if may_be_transactions and (models := _transaction_models(history)):
-        return models
     if functions == {"txn"} and isinstance(history.operations[0].invoke.value, dict):
-        return ("etcd",)
+        return _transaction_models(history) or ("etcd",)
+    if "txn" in functions and functions <= {"txn", *MODELS["kafka"].functions}:
+        return _transaction_models(history)
     if "write" in functions and functions <= {"read", "write"}:
         return ("register", "causal-reverse") if _only_reads_return_lists(history) else ("register",)
     if _is_register_with_get_and_put(history):
-        return ("cas-register" if "cas" in functions else "register",)
-    if functions == {"add", "read"} and (models := _counter_or_set_models(history)):
-        return models
-    models = [name for name, model in MODELS.items() if functions <= {*model.functions}]
-    if not models and {"send", "poll"} <= functions:  # checking it then reports which operation is not supported
-        return ("kafka",)
-    return ("set",) if "remove" in functions and "set" in models else models
+        return ("cas-register",) if "cas" in functions else ("register",)
+    if functions == {"add", "read"}:
+        return _counter_or_set_models(history)
+    return ()
 
 
 def _only_reads_return_lists(history: History) -> bool:
@@ -336,11 +346,13 @@ def _only_reads_return_lists(history: History) -> bool:
 
 def _is_register_with_get_and_put(history: History) -> bool:
     """Returns True if a history uses get and put, but has values or operations that the kv model does not accept."""
-    functions, register = history.functions, MODELS["cas-register"]
-    if not functions & {"get", "put"} or not functions <= {*register.functions, *register.rewrites}:
+    functions = history.functions
+    register = MODELS["cas-register"]
+    fits_register = functions <= {*register.functions, *register.rewrites}
+    if not fits_register or functions.isdisjoint({"get", "put"}):
         return False
     values = (event.value for event in islice(history.events, SAMPLE_SIZE) if event.f in ("get", "put"))
-    fits_kv = functions <= {*MODELS["kv"].functions} and all(isinstance(each, str | None) for each in values)
+    fits_kv = functions <= {*MODELS["kv"].functions} and all(isinstance(value, str | None) for value in values)
     return not fits_kv
 
 

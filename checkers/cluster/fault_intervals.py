@@ -35,6 +35,8 @@ HEAL: Final = "heal"
 """The nemesis event that heals all faults at the end of the main phase."""
 NEVER_NS: Final = 1 << 62
 """The end of a period that does not end."""
+_WHOLE_FAULT: Final = ""
+"""Takes the place of a node's name where a time applies to the fault as a whole."""
 _NOUNS: Final = {
     Effect.CHANGES_VERSION: "change of version",
     Effect.REPLACES_NODE: "replacement",
@@ -89,7 +91,7 @@ class FaultInterval:
     recorded: list[Event] = field(default_factory=list)
     """All events of the fault, including those of earlier attempts to heal it."""
     onsets: dict[str, Moment] = field(default_factory=dict)
-    """When it took effect on each target, or on "" if it has none. `locate` fills it in."""
+    """The onset on each target, as found by `locate`. A fault without targets has the one key _WHOLE_FAULT."""
 
     @property
     def events(self) -> list[Event]:
@@ -135,7 +137,7 @@ class FaultInterval:
 
     def evidence_on(self, node: str) -> Mapping[str, Any]:
         """Returns what the injection observed on a node."""
-        return _member(self.begun and self.begun.evidence, node)
+        return _node_evidence(self.begun.evidence, node) if self.begun else {}
 
     @property
     def requested_ns(self) -> int:
@@ -148,11 +150,11 @@ class FaultInterval:
         if node in self.onsets:
             return self.onsets[node]
         if self.onsets:
-            return Moment(self.from_ns, max(each.latest for each in self.onsets.values()))
+            return Moment(self.from_ns, max(onset.latest for onset in self.onsets.values()))
         latest_ns = self.begun.time if self.begun and self.effective else self.requested_ns
         return Moment(self.requested_ns, latest_ns)
 
-    def release(self, end_ns: int, node: str = "") -> Moment:
+    def release(self, end_ns: int, node: str = _WHOLE_FAULT) -> Moment:
         """Returns when the fault stopped acting on a node, or by default on all. That is `end_ns` if it never did."""
         healed_ns = self.to_ns(end_ns)
         if self.end is None:
@@ -162,7 +164,7 @@ class FaultInterval:
     @property
     def from_ns(self) -> int:
         """The earliest time at which the fault may have been active."""
-        return min((each.earliest for each in self.onsets.values()), default=self.requested_ns)
+        return min((onset.earliest for onset in self.onsets.values()), default=self.requested_ns)
 
     @property
     def confirmed_ns(self) -> int | None:
@@ -181,7 +183,7 @@ class FaultInterval:
 
     @property
     def phrase(self) -> str:
-        """Names the fault in a sentence, as in "the power failure at 18.1 s"."""
+        """Names the fault in a sentence, as in "the power failure at 18.1 s". Only the final restart has no id."""
         return f"the {self.noun} {self.onset()}" if self.id else "the final restart"
 
     def to_ns(self, end_ns: int) -> int:
@@ -201,20 +203,21 @@ class FaultInterval:
         """Fills in `onsets`. `operations` are in the order of their invocations, and `exits` are those of run.json."""
         if self.begun is None or not self.effective:
             return
-        only_halts = bool(self.effects & _HALTING) and self.effects <= _HALTING | {Effect.LOSES_UNSYNCED_DATA}
-        for node in self.names("targets") or [""]:
-            onset = _narrow_by_evidence(Moment(self.requested_ns, self.begun.time), self.begun, node)
+        injection = Moment(self.requested_ns, self.begun.time)
+        for node in self.names("targets") or [_WHOLE_FAULT]:
+            onset = _narrow_by_evidence(injection, self.begun, node)
             evidence = self.evidence_on(node)
-            is_graceful_stop = FORCED in evidence
-            if is_graceful_stop:
-                # The stop takes effect with the signal, although the server may go on serving while it shuts down.
-                # The signal was sent at least `waited_s` before the injection completed.
-                if isinstance(waited_s := evidence.get("waited_s"), float):
-                    onset = onset.within(0, self.begun.time - round(waited_s * 1e9))
-            elif only_halts:
+            if FORCED in evidence:  # only a graceful stop records this key
+                onset = _narrow_by_stop_signal(onset, evidence, injection.latest)
+            elif self._only_halts_servers():
                 onset = _narrow_by_exits(onset, node, exits)
                 onset = self._narrow_by_requests(onset, node, operations)
             self.onsets[node] = onset
+
+    def _only_halts_servers(self) -> bool:
+        """Returns True for a kill, a pause or a power failure that has no further effect."""
+        effects = self.effects - {Effect.LOSES_UNSYNCED_DATA}
+        return bool(effects) and effects <= _HALTING
 
     def _narrow_by_requests(self, onset: Moment, node: str, operations: Sequence[Operation]) -> Moment:
         """Moves the earliest onset to the last request that the node served, since it was still running then.
@@ -233,15 +236,24 @@ class FaultInterval:
         return onset.within(max(served_ns, default=0), NEVER_NS)
 
 
-def _member(evidence: Any, name: str) -> Mapping[str, Any]:
-    found = evidence.get(name) if isinstance(evidence, dict) else None
-    return found if isinstance(found, dict) else {}
+def _node_evidence(evidence: Any, node: str) -> Mapping[str, Any]:
+    on_node = evidence.get(node) if isinstance(evidence, dict) else None
+    return on_node if isinstance(on_node, dict) else {}
+
+
+def _narrow_by_stop_signal(onset: Moment, evidence: Mapping[str, Any], injected_ns: int) -> Moment:
+    """A graceful stop takes effect with its signal, which was sent at least `waited_s` before the injection ended."""
+    waited_s = evidence.get("waited_s")
+    if not isinstance(waited_s, float):
+        return onset
+    return onset.within(0, injected_ns - round(waited_s * 1e9))
 
 
 def _narrow_by_evidence(moment: Moment, result: Event | None, node: str) -> Moment:
     """Narrows a moment by the times that the result of an injection or a healing records."""
-    evidence = result.evidence if result is not None and isinstance(result.evidence, dict) else {}
-    times = _member(evidence, node).get(TOOK_EFFECT) or evidence.get(TOOK_EFFECT)
+    if result is None or not isinstance(result.evidence, dict):
+        return moment
+    times = _node_evidence(result.evidence, node).get(TOOK_EFFECT) or result.evidence.get(TOOK_EFFECT)
     return moment.within(*times) if isinstance(times, list) and len(times) == 2 else moment
 
 

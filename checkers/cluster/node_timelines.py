@@ -97,8 +97,11 @@ class NodeTimeline:
 
     def is_silent(self, time: int) -> bool:
         """Returns True if the node did not answer its last poll at or before a time."""
-        position, state = bisect_right(self.silences, time), self.at(time)
-        return position > 0 and (state is None or state.time <= self.silences[position - 1])
+        missed_polls = bisect_right(self.silences, time)
+        if not missed_polls:
+            return False
+        last_answer = self.at(time)
+        return last_answer is None or last_answer.time <= self.silences[missed_polls - 1]
 
     def after(self, time: int) -> NodeState | None:
         """Returns the next state after a time, unless the node restarted in between."""
@@ -137,21 +140,26 @@ class NodeTimeline:
         return [*_leaderships(self.states, self.is_traced)]
 
     def periods(self) -> Iterator[RolePeriod]:
-        """Yields the node's roles over time. A restart ends a period at the record before it."""
+        """Yields the node's roles over time. A period ends at a restart, a missed poll, or a new role or term."""
         answered = zip(self._times, self.states, strict=True)
         unanswered = ((time, None) for time in self.silences)
-        first: NodeState | None = None  # the first state of the current period
+        period_start: NodeState | None = None
         previous_ns = 0
         for time, state in merge(answered, unanswered, key=itemgetter(0)):
-            restarted = state is not None and state.event == "start"
-            if first and (state is None or restarted or (state.role, state.term) != (first.role, first.term)):
-                end_ns = previous_ns if restarted else time
-                yield RolePeriod(self.node, first.role, first.term or None, first.time, end_ns)
-                first = None
-            first = first or state
+            if period_start is None:
+                period_start = state
+            elif state is not None and state.event == "start":  # the old process was last seen at the previous record
+                yield self._period(period_start, previous_ns)
+                period_start = state
+            elif state is None or (state.role, state.term) != (period_start.role, period_start.term):
+                yield self._period(period_start, time)
+                period_start = state
             previous_ns = time
-        if first:
-            yield RolePeriod(self.node, first.role, first.term or None, first.time, previous_ns)
+        if period_start is not None:
+            yield self._period(period_start, previous_ns)
+
+    def _period(self, start: NodeState, end_ns: int) -> RolePeriod:
+        return RolePeriod(self.node, start.role, start.term or None, start.time, end_ns)
 
 
 def _more_committed(one: NodeState, other: NodeState) -> NodeState:
@@ -169,24 +177,30 @@ def timelines_from_traces(
     base, wall_base = _integer(run.get("mono_base_ns")), _integer(run.get("wall_base_ns"))
     if base is None:
         return {}
-    found = {node: NodeTimeline(node, [*_parse_trace(node, trace, base, wall_base)]) for node, trace in traces.items()}
-    timelines = {node: timeline for node, timeline in found.items() if timeline.states}
-    endpoints = [state.time for timeline in timelines.values() for state in (timeline.states[0], timeline.states[-1])]
-    return timelines if all(-SLACK_NS <= time <= end + SLACK_NS for time in endpoints) else {}
+    timelines = {}
+    for node, trace in traces.items():
+        if states := list(_parse_trace(node, trace, base, wall_base)):
+            uses_run_clock = all(-SLACK_NS <= state.time <= end + SLACK_NS for state in (states[0], states[-1]))
+            if not uses_run_clock:
+                return {}
+            timelines[node] = NodeTimeline(node, states)
+    return timelines
 
 
 def timelines_from_statuses(statuses: Iterable[Mapping[str, Any]]) -> dict[str, NodeTimeline]:
     """Builds timelines from the monitor's status polls."""
-    found: dict[str, list[NodeState]] = {}
+    answers: dict[str, list[NodeState]] = {}
     silences: dict[str, list[int]] = {}
-    for poll in sorted((poll for poll in statuses if _integer(poll.get("time")) is not None), key=itemgetter("time")):
+    timed_polls = [poll for poll in statuses if _integer(poll.get("time")) is not None]
+    for poll in sorted(timed_polls, key=itemgetter("time")):
         if (node := _name(poll.get("node"))) is None:
             continue
-        if (state := _parse_state(node, None, poll["time"], poll, _integer(poll.get("offset_ns")))) is None:
+        state = _parse_state(node, line=None, time=poll["time"], record=poll, offset_ns=_integer(poll.get("offset_ns")))
+        if state is None:
             silences.setdefault(node, []).append(poll["time"])
         else:
-            found.setdefault(node, []).append(state)
-    return {node: NodeTimeline(node, states, silences.get(node, ())) for node, states in found.items()}
+            answers.setdefault(node, []).append(state)
+    return {node: NodeTimeline(node, states, silences.get(node, ())) for node, states in answers.items()}
 
 
 def _parse_trace(
@@ -208,7 +222,7 @@ def _parse_state(
     if term is None or not isinstance(role, str):
         return None
     commit, applied, last_index = (_integer(record.get(name)) or 0 for name in ("commit", "applied", "last_index"))
-    has_stable_voters = isinstance(record.get("voters"), list) and not record.get("outgoing")
+    reads_by_confirmation = record.get("reads")
     return NodeState(
         time=time,
         line=line,
@@ -224,11 +238,17 @@ def _parse_state(
         last_index=last_index,
         last_term=_integer(record.get("last_term")),
         durable=_integer(record.get("durable_index")),
-        voters=frozenset(filter(None, map(_name, record["voters"]))) if has_stable_voters else None,
+        voters=_stable_voters(record),
         hash=_name(record.get("hash")),
-        unconfirmed=_integer(reads.get("nothing")) if isinstance(reads := record.get("reads"), dict) else None,
+        unconfirmed=_integer(reads_by_confirmation.get("nothing")) if isinstance(reads_by_confirmation, dict) else None,
         offset_ns=offset_ns,
     )
+
+
+def _stable_voters(record: Mapping[str, Any]) -> frozenset[str] | None:
+    if record.get("outgoing") or not isinstance(record.get("voters"), list):
+        return None
+    return frozenset(voter for voter in record["voters"] if _name(voter))
 
 
 def _integer(value: Any) -> int | None:
@@ -240,20 +260,21 @@ def _name(value: Any) -> str | None:
 
 
 def _leaderships(states: Sequence[NodeState], is_traced: bool) -> Iterator[Leadership]:
-    first: NodeState | None = None  # the first state of the current leadership
-    last: NodeState | None = None
+    elected: NodeState | None = None  # the first state of the current leadership
+    last_seen_ns = 0
     for state in states:
-        if state.role == UNAVAILABLE:  # a leader that misses a poll has not been elected again
+        if state.role == UNAVAILABLE:  # a missed poll does not end a leadership
             continue
-        if first is not None and last is not None:
-            restarted = state.pid != first.pid or state.event == "start"
-            if restarted or state.role != LEADER or state.term != first.term:
-                # Only a trace shows when a node stepped down. Otherwise, use the time when it was last seen leading.
-                end = state.time if is_traced and not restarted else last.time
-                yield Leadership(first.node, first.term, first.time, end, first)
-                first = None
-        if first is None and state.role == LEADER:
-            first = state
-        last = state
-    if first is not None and last is not None:
-        yield Leadership(first.node, first.term, first.time, last.time, first)
+        if elected is not None:
+            restarted = state.pid != elected.pid or state.event == "start"
+            stepped_down = state.role != LEADER or state.term != elected.term
+            if restarted or stepped_down:
+                is_end_recorded = is_traced and not restarted
+                end_ns = state.time if is_end_recorded else last_seen_ns
+                yield Leadership(elected.node, elected.term, elected.time, end_ns, elected)
+                elected = None
+        if elected is None and state.role == LEADER:
+            elected = state
+        last_seen_ns = state.time
+    if elected is not None:
+        yield Leadership(elected.node, elected.term, elected.time, last_seen_ns, elected)

@@ -88,7 +88,8 @@ class QuietPeriods:
 @dataclass
 class _Request:
     invoke: Event
-    accepted_ns: int | None = None
+    is_accepted: bool = False
+    accepted_ns: int = 0
 
 
 class Backlog:
@@ -120,7 +121,10 @@ class Backlog:
         elif event.type is EventType.INVOKE:
             self._invocations[event.process] = event
             self._observe_invocation(event)
-        elif (invoke := self._invocations.pop(event.process, None)) and event.type is EventType.OK:
+        else:
+            invoke = self._invocations.pop(event.process, None)
+            if invoke is None or event.type is not EventType.OK:
+                return
             if event.f == "add":
                 self._accept(invoke, event.time)
             elif event.f == "read" and event.read is not None:
@@ -130,20 +134,19 @@ class Backlog:
         """Returns the times at which the waiting requests were accepted, by key."""
         times: dict[Key, list[int]] = {}
         for request in self._waiting():
-            times.setdefault(request.invoke.key, []).append(request.accepted_ns or 0)
+            times.setdefault(request.invoke.key, []).append(request.accepted_ns)
         return times
 
     def pause(self) -> Pause | None:
         """Returns the current pause, however short it is."""
-        waiting, quiet_ns = self._waiting(), self.quiet.since_ns
-        # Some systems show no work until the hook `before_final_reads` has run. So if no request has completed yet,
-        # progress is expected only from the first final read.
-        expected_since_ns = self._final_reads_ns if self.advanced == NO_ADVANCE else self.advanced.latest
+        waiting = self._waiting()
+        quiet_ns = self.quiet.since_ns
+        expected_since_ns = self._progress_expected_since_ns()
         if not waiting or quiet_ns is None or expected_since_ns is None:
             return None
-        queued = self._queued(waiting)
-        oldest = min(queued or waiting, key=lambda request: request.accepted_ns or 0)
-        since_ns = max(quiet_ns, expected_since_ns, oldest.accepted_ns or 0)
+        queued = self._without_overtaken(waiting)
+        oldest = min(queued or waiting, key=lambda request: request.accepted_ns)
+        since_ns = max(quiet_ns, expected_since_ns, oldest.accepted_ns)
         # Work on any key would end the pause, so it is proven only up to the time by which every key was last read.
         until_ns = min(self.reads[request.invoke.key].time for request in waiting)
         return Pause(
@@ -156,9 +159,16 @@ class Backlog:
             operations=(oldest.invoke.index, self.reads[oldest.invoke.key].index),
         )
 
+    def _progress_expected_since_ns(self) -> int | None:
+        if self.advanced == NO_ADVANCE:  # some systems show no work until the hook `before_final_reads` has run
+            return self._final_reads_ns
+        return self.advanced.latest
+
     def is_behind(self, now_ns: int) -> bool:
         """Returns True if the workers have yet to get to a request that was accepted a while ago."""
-        return any(request.invoke.time < now_ns - IN_PROGRESS_NS for request in self._queued(self._waiting()))
+        return any(
+            request.invoke.time < now_ns - IN_PROGRESS_NS for request in self._without_overtaken(self._waiting())
+        )
 
     def has_stalled(self, limit_s: float) -> bool:
         pause = self.pause()
@@ -167,11 +177,11 @@ class Backlog:
     def _waiting(self) -> list[_Request]:
         tracked_keys = [key for key in self._requests if key in self.reads]
         requests = [request for key in tracked_keys for request in self._requests[key].values()]
-        return [request for request in requests if request.accepted_ns is not None]
+        return [request for request in requests if request.is_accepted]
 
-    def _queued(self, waiting: list[_Request]) -> list[_Request]:
-        """Leaves out the requests that were overtaken: one that was sent after their acceptance has completed."""
-        return [request for request in waiting if (request.accepted_ns or 0) >= self.newest_complete_ns]
+    def _without_overtaken(self, waiting: list[_Request]) -> list[_Request]:
+        """Request A is overtaken if a request that was sent after A's acceptance has completed."""
+        return [request for request in waiting if request.accepted_ns >= self.newest_complete_ns]
 
     def _observe_invocation(self, event: Event) -> None:
         if event.final and self._final_reads_ns is None:
@@ -187,29 +197,37 @@ class Backlog:
 
     def _accept(self, invoke: Event, time_ns: int) -> None:
         request = self._requests[invoke.key].get(canonical(invoke.value))
-        if request is not None and request.accepted_ns is None:
-            request.invoke, request.accepted_ns = invoke, time_ns
+        if request is not None and not request.is_accepted:
+            request.invoke = invoke
+            request.is_accepted = True
+            request.accepted_ns = time_ns
             self.newest_accepted_ns = max(self.newest_accepted_ns, invoke.time)
 
     def _observe_read(self, invoke: Event, response: Event) -> None:
         if not isinstance(response.value, list | tuple):
             return
-        key, requests = invoke.key, self._requests[invoke.key]
-        completed = requests.keys() & map(canonical, response.value) if requests else set()
-        previous = self.reads.get(key)
-        if completed:
-            self._end_pause(response.time)
-            sent_ns = max(requests[element].invoke.time for element in completed)
-            self.newest_complete_ns = max(self.newest_complete_ns, sent_ns)
-            # The work was done after it was requested, and after the previous read, which did not show it.
-            earliest_ns = max(self.advanced.earliest, sent_ns, previous.time if previous else 0)
-            self.advanced = Moment(earliest_ns, response.time)
-        for element in completed:
-            self._complete[key].add(element)
-            accepted_ns = requests.pop(element).accepted_ns or response.time  # the add may still be in progress
-            self.latencies_ns.append((accepted_ns, response.time))
-        if previous is None or previous.time <= invoke.time:
+        key = invoke.key
+        if requests := self._requests[key]:
+            new_elements = requests.keys() & map(canonical, response.value)
+            if new_elements:
+                self._complete_requests(key, new_elements, response.time)
+        if key not in self.reads or self.reads[key].time <= invoke.time:
             self.reads[key] = invoke
+
+    def _complete_requests(self, key: Key, elements: set[Hashable], seen_ns: int) -> None:
+        """Records that a read has shown these elements for the first time."""
+        self._end_pause(seen_ns)
+        self._complete[key] |= elements
+        requests = [self._requests[key].pop(element) for element in elements]
+        for request in requests:
+            accepted_ns = request.accepted_ns or seen_ns  # the add may still be in progress
+            self.latencies_ns.append((accepted_ns, seen_ns))
+
+        sent_ns = max(request.invoke.time for request in requests)
+        self.newest_complete_ns = max(self.newest_complete_ns, sent_ns)
+        # The work was done after it was requested, and after the previous read, which did not show it.
+        previous_read_ns = self.reads[key].time if key in self.reads else 0
+        self.advanced = Moment(max(self.advanced.earliest, sent_ns, previous_read_ns), seen_ns)
 
     def _end_pause(self, time_ns: int) -> None:
         """Records the current pause if it is long enough. The first test only avoids the cost of `pause`."""
@@ -231,6 +249,18 @@ class _Replica:
     """What the leader had applied when this replica last advanced."""
     behind_ns: int | None = None
     """When the current series of polls that found it behind the leader began, or None if it is not behind."""
+
+    def advance(self, applied: int, time_ns: int, leader_indexes: list[int]) -> None:
+        self.applied = applied
+        self.advanced = Moment(self.polled_ns, time_ns)
+        self.leader_applied = max([applied, *leader_indexes])
+        self.behind_ns = None
+
+    def is_behind(self, leader_indexes: list[int]) -> bool:
+        """Returns True if there is one leader, and it has applied MIN_LAG entries since this follower last advanced."""
+        if self.role in (LEADER, UNAVAILABLE) or self.advanced == NO_ADVANCE:
+            return False
+        return len(leader_indexes) == 1 and leader_indexes[0] >= self.leader_applied + MIN_LAG
 
 
 class ReplicaLag:
@@ -259,12 +289,10 @@ class ReplicaLag:
         replica.role = role
         leader_indexes = self._applied_by_leaders()
         if role != UNAVAILABLE and applied != replica.applied:
-            replica.applied, replica.advanced = applied, Moment(replica.polled_ns, time_ns)
-            replica.leader_applied, replica.behind_ns = max([applied, *leader_indexes]), None
+            replica.advance(applied, time_ns, leader_indexes)
         replica.polled_ns = time_ns
 
-        has_leader_advanced = len(leader_indexes) == 1 and leader_indexes[0] >= replica.leader_applied + MIN_LAG
-        if not has_leader_advanced or role in (LEADER, UNAVAILABLE) or replica.advanced == NO_ADVANCE:
+        if not replica.is_behind(leader_indexes):
             replica.behind_ns = None
             return
         if replica.behind_ns is None:
@@ -282,7 +310,8 @@ class ReplicaLag:
         pauses = {}
         for node, replica in self._replicas.items():
             if replica.behind_ns is not None:
-                since_ns, missing = max(quiet_ns, replica.behind_ns), newest - replica.applied
+                since_ns = max(quiet_ns, replica.behind_ns)
+                missing = newest - replica.applied
                 pauses[node] = Pause(since_ns, replica.polled_ns, quiet_ns, replica.advanced, missing, node=node)
         return pauses
 

@@ -2,7 +2,7 @@
 
 A node is *silent* from its first failed request until it next responds. It responds if it serves a request, or rejects
 one as a healthy node would: with `not-leader`, or with the error of a standby. A *standby* is a node that failed all
-its requests even before the first fault. In names, *early* means before the first fault.
+its requests even before the first fault.
 
 Failed status polls also start a silence, which any response to a request ends. A successful poll does not outweigh
 failed requests, because a stuck node may well answer polls.
@@ -66,18 +66,14 @@ class Silences:
         self._first_fault_ns: float = float("inf")
         self._sent_ns: dict[int | str, int] = {}
         """When each process sent its open request."""
-        self._responded_early: set[str] = set()
+        self._responded_before_faults: set[str] = set()
         """The nodes that responded to a request that was sent before the first fault."""
-        self._up_early: set[str] = set()
+        self._up_before_faults: set[str] = set()
         """The nodes whose last poll before the first fault succeeded."""
-        self._early_errors: dict[str, set[str]] = {}
-        """The error codes that each node returned before the first fault."""
-        self._responded_ns: dict[str, int] = {}
-        """When each node last responded."""
-        self._requests: dict[str, Silence] = {}
-        """Each node's current series of failed requests."""
-        self._polls: dict[str, Silence] = {}
-        """Each node's current series of failed polls."""
+        self._errors_before_faults: dict[str, set[str]] = {}
+        self._last_response_ns: dict[str, int] = {}
+        self._failed_requests: dict[str, Silence] = {}
+        self._failed_polls: dict[str, Silence] = {}
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
@@ -89,36 +85,41 @@ class Silences:
 
     def observe_poll(self, node: str, time_ns: int, is_up: bool) -> None:
         if is_up:
-            self._polls.pop(node, None)
-        elif time_ns > self._responded_ns.get(node, -1):
-            silence = self._polls.setdefault(node, Silence(time_ns, time_ns))
+            self._failed_polls.pop(node, None)
+        elif time_ns > self._last_response_ns.get(node, -1):
+            silence = self._failed_polls.setdefault(node, Silence(time_ns, time_ns))
             silence.until_ns = max(silence.until_ns, time_ns)
         if time_ns < self._first_fault_ns and node in self._nodes:
             if is_up:
-                self._up_early.add(node)
+                self._up_before_faults.add(node)
             else:
-                self._up_early.discard(node)
+                self._up_before_faults.discard(node)
 
     def restart(self, time_ns: int) -> None:
         """Restarts the timing of all silences, because a fault or a hook has just acted on the nodes."""
-        for silences in (self._requests, self._polls):
+        for silences in (self._failed_requests, self._failed_polls):
             silences.update({node: Silence(time_ns, time_ns) for node in silences})
 
     def forget(self, node: str) -> None:
-        self._requests.pop(node, None)
-        self._polls.pop(node, None)
+        self._failed_requests.pop(node, None)
+        self._failed_polls.pop(node, None)
 
     def current(self) -> dict[str, Silence]:
         """Returns the silences of the `CLUSTER` and of the nodes that ought to serve. Call it only between faults."""
-        # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
-        polls = self._polls if self._up_early.issuperset(self._nodes) else {}
-        found = {node: silence for node, silence in polls.items() if node in self._up_early}
-        for node, silence in self._requests.items():
-            if node in self._responded_early:
-                last_failed_poll_ns = found[node].until_ns if node in found else 0
-                found[node] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
-        excused = self.excused() if found else set()
-        return {node: silence for node, silence in found.items() if node not in excused}
+        silences = self._silences_by_polls()
+        for node, requests in self._failed_requests.items():
+            if node in self._responded_before_faults:  # otherwise it is a standby
+                last_failed_poll_ns = silences[node].until_ns if node in silences else 0
+                silences[node] = replace(requests, until_ns=max(requests.until_ns, last_failed_poll_ns))
+        if silences:
+            for node in self.excused():
+                silences.pop(node, None)
+        return silences
+
+    def _silences_by_polls(self) -> dict[str, Silence]:
+        if not self._up_before_faults.issuperset(self._nodes):  # in this system, a healthy standby may fail its polls
+            return {}
+        return {node: silence for node, silence in self._failed_polls.items() if node in self._nodes}
 
     def excused(self) -> set[str]:
         """Returns the nodes that need not serve because they may have lost data, and `CLUSTER` if there are any."""
@@ -140,36 +141,49 @@ class Silences:
     def _observe_completion(self, event: Event, sent_ns: int) -> None:
         code = (event.error or "").partition(":")[0]
         is_served = event.type is EventType.OK or code in REJECTIONS
-        if code == _CLIENT_BUG or (event.f == "drain" and not is_served):  # a long queue may outlast any timeout
+        if code == _CLIENT_BUG:
             return
-        self._record(CLUSTER, is_served, event, sent_ns)
-        if event.node is None or event.node not in self._nodes:
+        if event.f == "drain" and not is_served:  # draining a long queue may outlast any timeout
             return
-        if event.served_by is not None:
-            # The node redirected the request. That ends its series of failed requests, but only the node that served
-            # the request counts as having responded.
-            self._requests.pop(event.node, None)
-            self._record(event.served_by, True, event, sent_ns)
-            return
-        if not is_served and sent_ns < self._first_fault_ns:
-            self._early_errors.setdefault(event.node, set()).add(code)
-        responds = is_served or code == NOT_LEADER or self._is_error_of_standby(code, event.node)
-        self._record(event.node, responds, event, sent_ns)
+        if is_served:
+            self._record_response(CLUSTER, event, sent_ns)
+        else:
+            self._record_failure(CLUSTER, event, sent_ns)
 
-    def _is_error_of_standby(self, code: str, node: str) -> bool:
-        """Returns True if a node that responded early now returns an error that a standby returned early."""
-        standbys = self._early_errors.keys() - self._responded_early
-        return node in self._responded_early and any(code in self._early_errors[standby] for standby in standbys)
-
-    def _record(self, node: str, responds: bool, event: Event, sent_ns: int) -> None:
-        """Ends, starts or extends a node's silence, given the completion of a request."""
-        if responds:
-            self.forget(node)
-            self._responded_ns[node] = event.time
-            if sent_ns < self._first_fault_ns:
-                self._responded_early.add(node)
+        node = event.node
+        if node is None or node not in self._nodes:
             return
-        silence = self._requests.setdefault(node, Silence(event.time, event.time))
+        if event.served_by is not None:  # the node redirected the request, which is neither a failure nor a response
+            self._failed_requests.pop(node, None)
+            self._record_response(event.served_by, event, sent_ns)
+        elif is_served:
+            self._record_response(node, event, sent_ns)
+        else:
+            self._observe_error(node, code, event, sent_ns)
+
+    def _observe_error(self, node: str, code: str, event: Event, sent_ns: int) -> None:
+        if sent_ns < self._first_fault_ns:
+            self._errors_before_faults.setdefault(node, set()).add(code)
+        if code == NOT_LEADER or self._has_become_standby(node, code):
+            self._record_response(node, event, sent_ns)
+        else:
+            self._record_failure(node, event, sent_ns)
+
+    def _has_become_standby(self, node: str, code: str) -> bool:
+        """Returns True if a node that used to respond now fails with the same error code as the original standbys."""
+        standbys = self._errors_before_faults.keys() - self._responded_before_faults
+        return node in self._responded_before_faults and any(
+            code in self._errors_before_faults[standby] for standby in standbys
+        )
+
+    def _record_response(self, node: str, event: Event, sent_ns: int) -> None:
+        self.forget(node)
+        self._last_response_ns[node] = event.time
+        if sent_ns < self._first_fault_ns:
+            self._responded_before_faults.add(node)
+
+    def _record_failure(self, node: str, event: Event, sent_ns: int) -> None:
+        silence = self._failed_requests.setdefault(node, Silence(event.time, event.time))
         # A request that was sent before the silence began does not extend it: the node may have served others since.
         if sent_ns >= silence.since_ns:
             silence.until_ns = max(silence.until_ns, sent_ns)

@@ -20,7 +20,7 @@ from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_gr
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
 from raftstorm.checkers.coverage.run_outline import RunOutline
-from raftstorm.checkers.coverage.unread_writes import read_keys, unread_writes, written_keys
+from raftstorm.checkers.coverage.unread_writes import Key, read_keys, unread_writes, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.final_recovery import describe_silence, track_silences
@@ -44,15 +44,18 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     if not run.simulated:
         yield from _read_back(recording.history, run)
         yield from _nodes_reached(recording, run)
-        if len(run.client_nodes) != 1 and (seconds := convergence_time_s(recording.history)) is not None:
-            yield f"All nodes agreed within {seconds:.1f} s of healing."
+        if len(run.client_nodes) != 1:
+            seconds = convergence_time_s(recording.history)
+            if seconds is not None:
+                yield f"All nodes agreed within {seconds:.1f} s of healing."
     if omitted := run.omitted_workloads:
         text = f"Swarm testing left out {', '.join(omitted)} for this seed. Add --no-swarm to run every workload."
         yield Gap("omitted-workloads", text, count=len(omitted))
     yield from _leader_changes(recording, run)
     yield from assess_changes(recording.history.nemesis)
     yield from _outage(recording.history.operations, run)
-    if (delay := run.delay) is not None and delay.overloaded:
+    delay = run.delay
+    if delay is not None and delay.overloaded:
         yield Gap(
             "overload",
             f"The machine was overloaded: the harness was kept waiting for {delay.total_s:.1f} s of "
@@ -87,33 +90,24 @@ def _describe_final_reads(history: History, run: RunOutline) -> str:
             by_node[op.node or "a node"].append(op)
     parts = []
     for node, reads in sorted(by_node.items()):
-        served = sum(map(is_served, reads))
-        error = "" if served else f" ({_commonest_error(reads)})"
-        parts.append(f"{node} answered {served or 'none'} of {len(reads)}{error}")
+        if served := sum(map(is_served, reads)):
+            parts.append(f"{node} answered {served} of {len(reads)}")
+        else:
+            parts.append(f"{node} answered none of {len(reads)} ({_commonest_error(reads)})")
     return ", ".join(parts)
 
 
 def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     """Reports whether the final reads covered every write.
 
-    An earlier read is weaker evidence, because it may have come from a leader whose writes were rolled back."""
+    An earlier read is weaker evidence, because it may have come from a leader whose writes were rolled back. From worst
+    to best: some key was never read or its final read failed; some key had only earlier reads; all had final reads."""
     if run.final_reads_ns is None:  # the verdict is unknown already
         return
     since = next((event.index for event in history.events if event.time >= run.final_reads_ns), len(history.events))
     unread_at_end = unread_writes(history, since=since)
-    final_operations = [op for op in history.operations if op.invoked >= since]
-    # A final read of a key that is still unread must have failed.
-    failed_reads = [op for op in final_operations if not unread_at_end.keys().isdisjoint(read_keys(op.invoke))]
-    failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
-    # The writes that no read at all has covered, and those whose final reads failed.
-    missing = unread_writes(history) | {key: count for key, count in unread_at_end.items() if key in failed_keys}
-    if missing:
-        remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
-        if failed_reads:
-            error = _commonest_error(failed_reads)
-            remedy = f"The final reads failed with {error}: check that some node serves them after healing."
-        consequence = f"so their loss would go unnoticed. {remedy}"
-        yield unread_gap(missing, "No final read covered", consequence, harmless=False)
+    if gap := _uncovered_writes_gap(history, since, unread_at_end):
+        yield gap
     elif unread_at_end:  # releases before 0.3 did not read retired keys again
         consequence = "so a later loss would not show."
         yield unread_gap(unread_at_end, "Only reads before the final ones saw", consequence, harmless=True)
@@ -121,67 +115,92 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
         yield "Every written key was read at the end."
 
 
+def _uncovered_writes_gap(history: History, final_reads_index: int, unread_at_end: Mapping[Key, int]) -> Gap | None:
+    """Returns a gap if some writes were never read at all, or if the final reads of their keys failed."""
+    never_read = unread_writes(history)
+    final_operations = [op for op in history.operations if op.invoked >= final_reads_index]
+    # A final read of a key that is still unread must have failed.
+    failed_reads = [op for op in final_operations if any(key in unread_at_end for key in read_keys(op.invoke))]
+    failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
+    unreadable_at_end = {key: count for key, count in unread_at_end.items() if key in failed_keys}
+    uncovered = never_read | unreadable_at_end
+    if not uncovered:
+        return None
+    remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
+    if failed_reads:
+        error = _commonest_error(failed_reads)
+        remedy = f"The final reads failed with {error}: check that some node serves them after healing."
+    return unread_gap(uncovered, "No final read covered", f"so their loss would go unnoticed. {remedy}", harmless=False)
+
+
 def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     """Reports whether clients reached every node. It is enough that a node answers, as a follower does by rejecting."""
     by_node: dict[str | None, list[Operation]] = defaultdict(list)
     for op in recording.history.operations:
         by_node[(op.completion or op.invoke).node].append(op)
-    if by_node.keys() <= {None}:  # a plug-in's client need not name its node
+    if all(node is None for node in by_node):  # a plug-in's client need not name its node
         return
     running = {str(poll.get("node")) for poll in recording.statuses if is_up(poll)}
-    served = {node: by_node[node] for node in run.client_nodes if any(map(is_served, by_node[node]))}
-    # A node that served nothing was never reached, was never used, or rejected every request.
-    idle = [node for node in run.client_nodes if node not in served]
-    unreached = [node for node in idle if not _was_reached(by_node[node], node in running)]
-    unused = [node for node in idle if not by_node[node] and node not in unreached]
-    gaps = []
+    serving = {node: by_node[node] for node in run.client_nodes if any(map(is_served, by_node[node]))}
+    idle = {node: by_node[node] for node in run.client_nodes if node not in serving}
+
+    gaps = [*_idle_node_gaps(idle, running, run), *_unrecovered_nodes(recording, run, serving)]
+    if gaps:
+        yield from gaps
+    elif run.client_nodes:
+        nodes = "every node" if running <= set(run.client_nodes) else "every node that serves them"
+        if idle:
+            errors = dict.fromkeys(map(_commonest_error, idle.values()))
+            yield f"Clients reached {nodes}; {', '.join(idle)} served no request ({', '.join(errors)})."
+        else:
+            yield f"Clients reached {nodes}."
+
+
+def _idle_node_gaps(idle: Mapping[str, Sequence[Operation]], running: set[str], run: RunOutline) -> Iterator[Gap]:
+    """Yields gaps for unreachable and unused nodes. `idle` has the requests to each node that served none."""
+    unreached, unused = [], []
+    for node, requests in idle.items():
+        if node in running and not requests:
+            unused.append(node)
+        elif not _has_answered(requests, is_running=node in running):
+            unreached.append(node)
     if unreached:
-        gaps.append(_unreached_gap(unreached, by_node, run))
+        error = _commonest_error(op for node in unreached for op in idle[node])
+        remedy = "Check the client port of each node."
+        if len(unreached) < len(run.client_nodes):  # other nodes answered, so these more likely never joined
+            remedy = "See their logs, and check their client ports."
+        text = f"Clients never reached {', '.join(unreached)} ({error}). {remedy}"
+        yield Gap("unreached-nodes", text, harmless=False, count=len(unreached))
     if unused:
-        gaps.append(Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused)))
-    gaps += _unrecovered_nodes(recording, run, served)
-    yield from gaps
-    if run.client_nodes and not gaps:
-        which = "every node" if running <= {*run.client_nodes} else "every node that serves them"
-        errors = ", ".join(dict.fromkeys(_commonest_error(by_node[node]) for node in idle))
-        rejecting = f"; {', '.join(idle)} served no request ({errors})" if idle else ""
-        yield f"Clients reached {which}{rejecting}."
+        yield Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused))
 
 
-def _unreached_gap(unreached: Sequence[str], by_node: Mapping[str | None, list[Operation]], run: RunOutline) -> Gap:
-    error = _commonest_error(op for node in unreached for op in by_node[node])
-    remedy = "Check the client port of each node."
-    # If other nodes answered on their client ports, these more likely never joined the cluster.
-    if len(unreached) < len(run.client_nodes):
-        remedy = "See their logs, and check their client ports."
-    text = f"Clients never reached {', '.join(unreached)} ({error}). {remedy}"
-    return Gap("unreached-nodes", text, harmless=False, count=len(unreached))
+def _has_answered(requests: Sequence[Operation], *, is_running: bool) -> bool:
+    """Returns True if the node itself rejected one of these unsuccessful requests."""
+    if any(_error_code(op) == NOT_LEADER for op in requests):
+        return True
+    # A published port accepts connections even if nothing listens behind it, so only a definite error is an answer.
+    # Every unsuccessful read is recorded as FAIL, so only writes show whether an error was definite.
+    writes = [op for op in requests if is_write(op)]
+    definite_errors = {_error_code(op) for op in writes or requests if op.outcome is EventType.FAIL}
+    return is_running and any(code not in NOT_CONNECTED for code in definite_errors)
 
 
 def _unrecovered_nodes(
-    recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]
+    recording: Recording, run: RunOutline, serving: Mapping[str, Sequence[Operation]]
 ) -> Iterator[Gap]:
-    """Yields a gap for each node that once served clients, but failed all of its last final reads.
-
-    The gap is harmless if the node is up and refuses clients as a standby does. There is none for a node that was
-    silent beyond the recovery limit, because that is reported as an anomaly."""
+    """Yields a gap for each node that once served clients, but failed all of its final reads."""
     if run.final_reads_ns is None:
         return
-    last_polls = {poll.get("node"): poll for poll in recording.statuses}
-    restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
-    occasion = "the final restart" if restarted else "healing"
-    for node, operations in served.items():
+    for node, operations in serving.items():
         final_reads = [op for op in operations if op.invoke.time >= run.final_reads_ns]
-        if not final_reads or any(is_served(op) or _error_code(op) == NOT_LEADER for op in final_reads):
+        has_responded = any(is_served(op) or _error_code(op) == NOT_LEADER for op in final_reads)
+        if has_responded or not final_reads:
             continue
         silence = track_silences(recording, run).current().get(node)
-        if silence is None:
-            reads = "its only read" if len(final_reads) == 1 else f"all {len(final_reads):,} reads"
-            is_available = node not in last_polls or is_up(last_polls[node])
-            advice = "" if is_available else " It was still unavailable at the end: see its log."
-            text = f"{node} failed {reads} after {occasion} ({_commonest_error(final_reads)}).{advice}"
-            yield Gap("unrecovered-node", text, harmless=is_available, count=1)
-        elif run.recovery is None or silence.length_s < run.recovery.limit_s:
+        if silence is None:  # the node is not expected to serve, for example because it is now a standby
+            yield _failed_reads_gap(recording, node, final_reads)
+        elif run.recovery is None or silence.length_s < run.recovery.limit_s:  # a longer silence is an anomaly
             text = (
                 f"{describe_silence(node, silence, recording.statuses)}. The run ended before the recovery limit. "
                 f"Replay it to see whether {node} is stuck or only slow."
@@ -189,21 +208,23 @@ def _unrecovered_nodes(
             yield Gap("unrecovered-node", text, harmless=False, count=1)
 
 
-def _was_reached(operations: Sequence[Operation], is_running: bool) -> bool:
-    """Returns True if a node that served none of its `operations` was reachable, as far as they show.
+def _failed_reads_gap(recording: Recording, node: str, final_reads: Sequence[Operation]) -> Gap:
+    restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
+    occasion = "the final restart" if restarted else "healing"
+    reads = "its only read" if len(final_reads) == 1 else f"all {len(final_reads):,} reads"
+    text = f"{node} failed {reads} after {occasion} ({_commonest_error(final_reads)})."
 
-    `is_running` says whether a status poll found it up. Such a node counts as reachable if it got no request at all."""
-    if any(_error_code(op) == NOT_LEADER for op in operations):
-        return True
-    # A published port accepts connections even if nothing listens behind it, so only a definite error is an answer.
-    # Every unsuccessful read is recorded as FAIL, so only writes show whether an error was definite.
-    requests = [*filter(is_write, operations)] or operations
-    has_answer = any(op.outcome is EventType.FAIL and _error_code(op) not in NOT_CONNECTED for op in requests)
-    return is_running and (has_answer or not operations)
+    polls = [poll for poll in recording.statuses if poll.get("node") == node]
+    is_available = not polls or is_up(polls[-1])
+    if not is_available:
+        text += " It was still unavailable at the end: see its log."
+    return Gap("unrecovered-node", text, harmless=is_available, count=1)
 
 
 def _error_code(op: Operation) -> str:
-    return ((op.completion and op.completion.error) or "no response").partition(":")[0]
+    if op.completion and op.completion.error:
+        return op.completion.error.partition(":")[0]
+    return "no response"
 
 
 def _commonest_error(operations: Iterable[Operation]) -> str:
@@ -217,17 +238,25 @@ def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[CoverageN
     had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
-    if "" in groups:  # the system declares no groups
-        if len(leaders := groups[""].usual_leaders) > 1:
-            yield Gap("undeclared-groups", f"{len(leaders)} nodes led without any fault. {DECLARE_GROUPS}")
+    cluster = groups.get("")  # a system that declares no groups has a single group without a name
+    if cluster is not None:
+        if len(cluster.usual_leaders) > 1:
+            yield Gap(
+                "undeclared-groups", f"{len(cluster.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}"
+            )
         if had_faults:
-            yield from _single_leader_changes(groups[""], run, advice)
+            yield from _single_leader_changes(cluster, run, advice)
         return
     with_keys = set(key_groups(recording.statuses).values())
     used = [name for name in groups if name in with_keys]
     yield from _groups_used(list(groups), used)
-    if not had_faults:
-        return
+    if had_faults:
+        yield from _group_leader_changes(groups, used, run, advice)
+
+
+def _group_leader_changes(
+    groups: Mapping[str, ReplicationGroup], used: Sequence[str], run: RunOutline, advice: str
+) -> Iterator[CoverageNote]:
     changed = [name for name, group in groups.items() if _changed_leader(group, run)]
     relevant = used or list(groups)  # all groups count if no key could be placed
     unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
@@ -239,29 +268,34 @@ def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[CoverageN
 
 
 def _single_leader_changes(group: ReplicationGroup, run: RunOutline, advice: str) -> Iterator[CoverageNote]:
-    leaderships = _during_main(group.leaderships, run)
-    leaders, terms = {each.node for each in leaderships}, {each.term for each in leaderships}
     if _changed_leader(group, run):
         yield "Faults caused a change of leader."
-    elif len(leaders) == 1 and len(terms) > 1:
-        yield f"{leaders.pop()} was elected again, and no other node was seen to lead."
-    elif len(leaders) == 1:
-        node, (begin, end) = leaders.pop(), run.main
-        deposed = any(begin <= each.time <= end and each.role != LEADER for each in group.timelines[node].states)
-        led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
-        yield Gap("undisturbed-leader", f"{led}, so no failover was tested. {advice}")
+        return
+    leaderships = _during_main(group.leaderships, run)
+    leaders = {leadership.node for leadership in leaderships}
+    if len(leaders) != 1:
+        return
+    [node] = leaders
+    if len({leadership.term for leadership in leaderships}) > 1:
+        yield f"{node} was elected again, and no other node was seen to lead."
+        return
+    begin, end = run.main
+    deposed = any(begin <= state.time <= end and state.role != LEADER for state in group.timelines[node].states)
+    who_led = f"No node but {node} was seen to lead before healing" if deposed else f"{node} stayed leader throughout"
+    yield Gap("undisturbed-leader", f"{who_led}, so no failover was tested. {advice}")
 
 
 def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:
-    return [each for each in leaderships if each.end >= run.main[0] - NS and each.begin <= run.main[1] + NS]
+    begin, end = run.main
+    return [leadership for leadership in leaderships if leadership.end >= begin - NS and leadership.begin <= end + NS]
 
 
 def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
     elections = [new for old, new in pairwise(group.leaderships) if new.node != old.node]
     if len(group.usual_leaders) > 1:  # several nodes lead without any fault, so only other nodes' leaderships count
         others = [timeline for node, timeline in group.timelines.items() if node not in group.usual_leaders]
-        elections = [each for timeline in others for each in timeline.leaderships]
-    return any(each.begin > group.first_fault_ns for each in _during_main(elections, run))
+        elections = [leadership for timeline in others for leadership in timeline.leaderships]
+    return any(election.begin > group.first_fault_ns for election in _during_main(elections, run))
 
 
 def _groups_used(groups: Sequence[str], used: Sequence[str]) -> Iterator[CoverageNote]:
@@ -283,11 +317,14 @@ def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[Covera
     """Reports a long time without a successful write. If it was unintended and took most of the run, it is fatal."""
     begin, end = run.main
     outage = longest_gap([op for op in operations if op.invoke.time <= end and is_write(op)])
-    length_s, main_s = (min(outage.end, end) - outage.begin) / NS, (end - begin) / NS
+    length_s = (min(outage.end, end) - outage.begin) / NS
+    main_s = (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):
         return
     intended = run.simulated or (run.chosen_faults and not run.overloaded)
-    fatal = not intended and length_s >= max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s)
     text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {outage.begin / NS:.1f} s"
+    if intended or length_s < max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s):
+        yield Gap("outage", f"{text}.", harmless=True)
+        return
     remedy = "Repeat it on an idle machine." if run.overloaded else "Raise --time-limit and --nemesis-interval."
-    yield Gap("outage", f"{text}, so the run tested little. {remedy}" if fatal else f"{text}.", harmless=not fatal)
+    yield Gap("outage", f"{text}, so the run tested little. {remedy}", harmless=False)

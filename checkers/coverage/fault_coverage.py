@@ -41,23 +41,22 @@ class FaultCoverage:
     def check(self, recording: Recording, budget: Budget) -> Result:
         nemesis = recording.history.nemesis
         table = coverage(nemesis, recording.requested_faults)
-        required = set(recording.requested_faults) - _optional_kinds(nemesis)  # the rest were manual or triggered
-        missing = [row for row in table if row["kind"] in required and not row["effective"]]
-        reasons = [_why_missing(row, recording.history) for row in missing if row["reason"] != NO_TRAFFIC]
-        if idle := [row["kind"] for row in missing if row["reason"] == NO_TRAFFIC]:
-            reasons.append(
-                f"no {' or '.join(idle)} fault affected any traffic between the nodes: target nodes and links that "
-                f"carry the system's messages, not stateless proxies, or run without {' and '.join(idle)}"
-            )
-        bypass = _bypass(nemesis)
+        required_kinds = set(recording.requested_faults) - _optional_kinds(nemesis)
+        ineffective = [row for row in table if row["kind"] in required_kinds and row["effective"] == 0]
+        reasons = _explain_ineffective(ineffective, recording.history)
+        bypass = _describe_bypass(nemesis)
         if bypass and not any(bypass in reason for reason in reasons):
             reasons.append(f"traffic bypassed a partition: {bypass}")
+
+        details: dict[str, Any] = {"faults": table}
+        if unfired := [event for event in nemesis if event.error == NOT_FIRED]:
+            details["warnings"] = [_describe_unfired_triggers(unfired)]
         return Result(
             checker=self.name,
             verdict=Verdict.UNKNOWN if reasons else Verdict.VALID,
             reason="; ".join(reasons) or None,
             operations=sum(row["asked"] for row in table),
-            details={"faults": table, **_unfired_warning(nemesis)},
+            details=details,
         )
 
 
@@ -68,20 +67,31 @@ def _optional_kinds(nemesis: Sequence[Event]) -> set[str]:
     return {event.f for event in begins} - required
 
 
-def _unfired_warning(nemesis: Sequence[Event]) -> dict[str, list[str]]:
-    unfired = [event for event in nemesis if event.error == NOT_FIRED]
-    if not unfired:
-        return {}
-    events = list(dict.fromkeys(repr(event.value["steps"][0]["on"]) for event in unfired))
-    named = ", ".join(events[:3]) + (f" and {len(events) - 3} more" if len(events) > 3 else "")
+def _describe_unfired_triggers(unfired: Sequence[Event]) -> str:
+    awaited = list(dict.fromkeys(repr(trigger.value["steps"][0]["on"]) for trigger in unfired))
+    listing = ", ".join(awaited[:3])
+    if len(awaited) > 3:
+        listing += f" and {len(awaited) - 3} more"
     subject = "A trigger" if len(unfired) == 1 else f"{len(unfired)} triggers"
-    return {"warnings": [f"{subject} did not fire, waiting for {named}."]}
+    return f"{subject} did not fire, waiting for {listing}."
 
 
-def _why_missing(row: Mapping[str, Any], history: History) -> str:
-    if not row["asked"]:
-        return f"no {row['kind']} was started: {_why_not_started(history)}"
-    return f"no {row['kind']} took effect out of {row['asked']} requested ({row['reason']})"
+def _explain_ineffective(rows: Sequence[Mapping[str, Any]], history: History) -> list[str]:
+    """Says why these kinds of fault never took effect. The rows are those of `coverage`."""
+    reasons, idle_kinds = [], []
+    for row in rows:
+        if row["reason"] == NO_TRAFFIC:
+            idle_kinds.append(row["kind"])
+        elif row["asked"]:
+            reasons.append(f"no {row['kind']} took effect out of {row['asked']} requested ({row['reason']})")
+        else:
+            reasons.append(f"no {row['kind']} was started: {_why_not_started(history)}")
+    if idle_kinds:
+        reasons.append(
+            f"no {' or '.join(idle_kinds)} fault affected any traffic between the nodes: target nodes and links that "
+            f"carry the system's messages, not stateless proxies, or run without {' and '.join(idle_kinds)}"
+        )
+    return reasons
 
 
 def _why_not_started(history: History) -> str:
@@ -99,15 +109,19 @@ def _why_not_started(history: History) -> str:
     return "other faults took the time until the run ended"
 
 
-def _bypass(nemesis: Sequence[Event]) -> str | None:
+def _describe_bypass(nemesis: Sequence[Event]) -> str | None:
     """Describes the first time that traffic bypassed a partition, which casts doubt on every partition of the run."""
     for event in nemesis:
         if isinstance(event.evidence, dict):
-            for details in (event.evidence, event.evidence.get("begin")):
-                bypasses = details.get(BYPASS) if isinstance(details, dict) else None
-                if bypasses and isinstance(bypasses, list):
-                    return str(bypasses[0])
+            bypasses = _bypasses(event.evidence) or _bypasses(event.evidence.get("begin"))
+            if bypasses:
+                return str(bypasses[0])
     return None
+
+
+def _bypasses(evidence: Any) -> list[Any]:
+    bypasses = evidence.get(BYPASS) if isinstance(evidence, dict) else None
+    return bypasses if isinstance(bypasses, list) else []
 
 
 def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[dict[str, Any]]:
@@ -119,10 +133,11 @@ def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[d
     for event in nemesis:
         if event.fault is not None:
             _count(rows[event.f], event)
+    # Some faults were confirmed at their injection, and only later turned out to have had no effect.
     for event in idle_faults(nemesis):
         rows[event.f]["effective"] -= 1
         rows[event.f]["reason"] = NO_TRAFFIC
-    for event in not_launched(nemesis):
+    for event in not_launched(nemesis):  # changes of version that never started the new version
         rows[event.f]["effective"] = max(0, rows[event.f]["effective"] - 1)
         rows[event.f]["reason"] = f"{NO_EFFECT}: {event.evidence[NOT_LAUNCHED]}"
     return list(rows.values())
@@ -131,7 +146,9 @@ def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[d
 def affected_traffic(evidence: Any) -> int | None:
     """Returns how much of the system's traffic a fault has met, or None if the evidence does not count it."""
     counts = evidence.get(AFFECTED) if isinstance(evidence, dict) else None
-    return sum(count for count in counts.values() if isinstance(count, int)) if isinstance(counts, dict) else None
+    if not isinstance(counts, dict):
+        return None
+    return sum(count for count in counts.values() if isinstance(count, int))
 
 
 def idle_faults(nemesis: Sequence[Event]) -> list[Event]:

@@ -1,4 +1,4 @@
-"""Describes what a check did not cover, for both history files and runs.
+"""Describes gaps: things that a check did not cover. A gap makes the verdict unknown, unless it is harmless.
 
 The gaps that only a run can have are in evidence.py, which needs numpy and is therefore slow to import.
 """
@@ -17,9 +17,10 @@ CoverageNote = str | Gap
 
 
 def assess_file(history: History) -> Iterator[CoverageNote]:
-    """Yields a harmless gap if a file has writes that no later read saw. Another tool decided what to read."""
-    if history.functions >= {"send", "poll"} and "read" not in history.functions:
-        return  # the offset checks count the messages that nobody saw
+    """Yields a gap if a file has writes that no later read saw. It is harmless, since another tool chose the reads."""
+    is_kafka_history = history.functions >= {"send", "poll"} and "read" not in history.functions
+    if is_kafka_history:  # invariants/log_offsets.py reports its unread messages
+        return
     if unread := unread_writes(history):
         yield unread_gap(unread, "No later read saw", "so a loss would not show.", harmless=True)
 
@@ -32,11 +33,11 @@ def warnings_of(results: Iterable[Result]) -> Iterator[Gap]:
 
 def unread_gap(unread: Mapping[Key, int], subject: str, consequence: str, harmless: bool) -> Gap:
     """Describes the `unread` writes, as in "No later read saw 3 acknowledged writes to k1, so ..."."""
-    total, names = sum(unread.values()), [key for key in unread if key is not None]
-    keys = f" to {list_names(names, 'more keys')}" if names else ""
-    return Gap(
-        "unread-writes", f"{subject} {plural(total, 'acknowledged write')}{keys}, {consequence}", harmless, total
-    )
+    total = sum(unread.values())
+    writes = plural(total, "acknowledged write")
+    if keys := [key for key in unread if key is not None]:
+        writes += f" to {list_names(keys, 'more keys')}"
+    return Gap("unread-writes", f"{subject} {writes}, {consequence}", harmless, count=total)
 
 
 def list_names(names: Sequence[str], more: str = "more") -> str:

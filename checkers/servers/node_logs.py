@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from bisect import bisect_right
 from collections import defaultdict
-from collections.abc import Container, Iterable, Iterator, Mapping, Sequence, Set
+from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import accumulate
 from types import MappingProxyType
@@ -67,6 +67,27 @@ _ABORT_LINES: Final = 10
 """How many lines after an error may still be about the abort that it caused."""
 
 
+@dataclass
+class _Match:
+    """A log line that matches a pattern."""
+
+    number: int
+    line: str
+    pattern_name: str
+    is_failure: bool
+    """False if the line is only a warning."""
+    crash: Crash | None = None
+    """The stack trace that begins at the line, if any."""
+
+    @property
+    def error(self) -> str:
+        return self.crash.error if self.crash else self.line
+
+    @property
+    def last_line(self) -> int:
+        return self.number + self.crash.lines - 1 if self.crash else self.number
+
+
 @dataclass(frozen=True)
 class NodeLogs:
     """Reports lines that match `patterns` or `failure_patterns`, but not `ignored_patterns`.
@@ -91,15 +112,14 @@ class NodeLogs:
             return Result(checker=self.name, verdict=Verdict.UNKNOWN, reason="there are no node logs")
         refusals = refused_starts(recording.history.nemesis)
         periods = () if self.strict else downtimes(recording.history.nemesis)
-        excused = {node for period in periods if period.effects & _EXCUSES for node in period.targets}
-        io_failed = {node for period in periods if period.effects & _FAILS_IO for node in period.targets}
         anomalies, suspicious = list[Anomaly](), list[Anomaly]()
         for node, log in sorted(recording.logs.items()):
-            tolerated: Container[str] = ()
-            if not self.strict:
-                tolerated = PATTERNS if node in excused else SUSPICIOUS
-            for finding, fails in self._scan(node, log, refusals[node], tolerated, node in io_failed):
-                (anomalies if fails else suspicious).append(finding)
+            effects = set[Effect]().union(*(period.effects for period in periods if node in period.targets))
+            for match in self._scan(log, refusals[node], effects):
+                if match.is_failure:
+                    anomalies.append(_describe(node, match))
+                else:
+                    suspicious.append(_describe(node, match))
         return Result(
             checker=self.name,
             verdict=Verdict.INVALID if anomalies else Verdict.VALID,
@@ -112,55 +132,60 @@ class NodeLogs:
             },
         )
 
-    def _scan(
-        self, node: str, log: str, refusals: Set[str], tolerated: Container[str], io_failed: bool
-    ) -> Iterator[tuple[Anomaly, bool]]:
-        """Yields each finding, and whether it is a failure. It is only a warning if its pattern's name is `tolerated`.
-
-        `refusals` are lines to skip. `io_failed` is true if a fault made this node's disk return errors."""
-        named = [*((DECLARED, pattern) for pattern in self.failure_patterns), *self.patterns.items()]
-        patterns = [(name, re.compile(pattern)) for name, pattern in named]
-        ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
+    def _scan(self, log: str, refusals: Set[str], effects: Set[Effect]) -> Iterator[_Match]:
+        """Yields one match for each error in a node's log. `effects` are those of the faults on the node."""
         lines = log.splitlines()
-        covered_through, previous_fails = 0, False  # the last line of the previous finding, and its severity
+        previous_end = 0  # the last line of the previous error
+        previous_is_failure = False
+        for match in self._matching_lines(log, lines, effects):
+            if match.line.strip() in refusals:
+                continue
+            is_more_severe = match.is_failure and not previous_is_failure
+            if match.number <= previous_end and not is_more_severe:
+                continue
+            match.crash = parse_crash(lines[match.number - 1 : match.number + MAX_LINES])
+            previous_end = max(previous_end, match.last_line)
+            previous_is_failure = match.is_failure
+            if self._is_ignored(match):
+                continue
+            if effects & _FAILS_IO and _is_io_warning(match):
+                previous_end = max(previous_end, match.number + _ABORT_LINES)
+            else:
+                yield match
+
+    def _matching_lines(self, log: str, lines: Sequence[str], effects: Set[Effect]) -> Iterator[_Match]:
+        patterns = [(DECLARED, re.compile(pattern)) for pattern in self.failure_patterns]
+        patterns += [(name, re.compile(pattern)) for name, pattern in self.patterns.items()]
+        warning_patterns = PATTERNS if effects & _EXCUSES else SUSPICIOUS
         for number in _candidates(log, lines, [pattern for _, pattern in patterns]):
             line = lines[number - 1]
-            name = next((name for name, pattern in patterns if pattern.search(line)), None)
-            if name is None or line.strip() in refusals:
-                continue
-            fails = name not in tolerated
-            # A stack trace is one finding, unless a failure follows within one that began as a warning.
-            escalates = fails and not previous_fails
-            if number <= covered_through and not escalates:
-                continue
-            crash = parse_crash(lines[number - 1 : number + MAX_LINES])
-            quoted = crash.error if crash else line
-            last_line = number + crash.lines - 1 if crash else number
-            covered_through = max(covered_through, last_line)
-            previous_fails = fails
-            if any(pattern.search(line) or pattern.search(quoted) for pattern in ignored):
-                continue
-            if io_failed and not fails and _IO_ERROR.search(f"{line} {quoted}"):
-                covered_through = max(covered_through, number + _ABORT_LINES)
-                continue
-            yield _finding(node, number, line, name, crash, fails), fails
+            for name, pattern in patterns:
+                if pattern.search(line):
+                    yield _Match(number, line, name, is_failure=self.strict or name not in warning_patterns)
+                    break
+
+    def _is_ignored(self, match: _Match) -> bool:
+        patterns = map(re.compile, self.ignored_patterns)
+        return any(pattern.search(match.line) or pattern.search(match.error) for pattern in patterns)
 
 
-def _finding(node: str, number: int, line: str, pattern: str, crash: Crash | None, fails: bool) -> Anomaly:
-    """Describes a log line that matched the named pattern. `crash` is the stack trace that begins there, if any."""
-    quoted = crash.error if crash else line
-    if not fails:
-        text = f"line {number} of {node}'s log, with {bounded(quoted.strip())}"
-    elif crash and crash.location:
+def _is_io_warning(match: _Match) -> bool:
+    return not match.is_failure and bool(_IO_ERROR.search(f"{match.line} {match.error}"))
+
+
+def _describe(node: str, match: _Match) -> Anomaly:
+    if not match.is_failure:  # `_warning` completes this sentence
+        text = f"line {match.number} of {node}'s log, with {bounded(match.error.strip())}"
+    elif match.crash and match.crash.location:
         # Users' --expected patterns match this text. Earlier releases named no Go function in it, so leave that out.
-        location = re.sub(r"(\.go:\d+) in .*", r"\1", crash.location)
-        text = f"{node} failed at {location} with {bounded(quoted)} (line {number} of its log)"
+        location = re.sub(r"(\.go:\d+) in .*", r"\1", match.crash.location)
+        text = f"{node} failed at {location} with {bounded(match.error)} (line {match.number} of its log)"
     else:
-        text = f"{node}, line {number} of its log: {bounded(line)}"
-    details: dict[str, Any] = {"node": node, "line": number, "pattern": pattern}
-    if pattern != DECLARED:
-        crash = crash or last_crash([line]) or logged_error(line)
-        details |= crash.details if crash else {"site": pattern, "frames": []}
+        text = f"{node}, line {match.number} of its log: {bounded(match.line)}"
+    details: dict[str, Any] = {"node": node, "line": match.number, "pattern": match.pattern_name}
+    if match.pattern_name != DECLARED:
+        crash = match.crash or last_crash([match.line]) or logged_error(match.line)
+        details |= crash.details if crash else {"site": match.pattern_name, "frames": []}
     return Anomaly(kind="node-failed", text=text, details=details)
 
 
@@ -171,8 +196,8 @@ def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[st
         offset = -1
         while (offset := log.find(keyword, offset + 1)) >= 0:
             offsets.append(offset)
-    starts = [0, *accumulate(map(len, log.splitlines(keepends=True)))] if offsets else []
-    numbers = {bisect_right(starts, offset) for offset in offsets}
+    line_starts = [0, *accumulate(map(len, log.splitlines(keepends=True)))] if offsets else []
+    numbers = {bisect_right(line_starts, offset) for offset in offsets}
     for pattern in patterns:
         if pattern.pattern not in PATTERNS.values():  # a custom pattern has no keyword, so try it on every line
             numbers.update(number for number, line in enumerate(lines, start=1) if pattern.search(line))

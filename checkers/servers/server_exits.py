@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from operator import attrgetter
 from typing import Any, Final
 
@@ -48,7 +48,8 @@ RECENT_NS: Final = 10_000_000_000
 MAX_REPORTED: Final = 10
 _SIGNALLED: Final = 128
 """Shells and container engines add this to the number of the signal that ended a process."""
-_SIGNALS: Final = dict(enumerate(("HUP", "INT", "QUIT", "ILL", "TRAP", "ABRT", "BUS", "FPE", "KILL"), 1)) | {
+_SIGNALS: Final = {
+    1: "HUP", 2: "INT", 3: "QUIT", 4: "ILL", 5: "TRAP", 6: "ABRT", 7: "BUS", 8: "FPE", 9: "KILL",
     11: "SEGV", 13: "PIPE", 14: "ALRM", 15: "TERM", 24: "XCPU", 25: "XFSZ", 31: "SYS",
 }  # fmt: skip
 _PROGRAM_ERRORS: Final = frozenset(_SIGNALLED + number for number in (4, 6, 7, 8, 11))
@@ -101,15 +102,17 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
         return last_crash(lines, gave_up=bool(self.code) and not self.signalled)
 
     def describe(self, circumstance: str = "", log: Sequence[str] = ()) -> str:
-        """Returns a sentence with the time, the exit code or signal, and the reason or else the end of the log."""
+        """Returns a text such as "at 3.000 s: n1 exited with code 1. It logged: ..."."""
+        return f"at {max(self.time, 0) / 1e9:.3f} s: {self.node} {self.how}{circumstance}. {self._quote_log(log)}"
+
+    def _quote_log(self, log: Sequence[str]) -> str:
+        if crash := self.crash(log):
+            where = f" (at {crash.location})" if crash.location else ""
+            return f"It logged: {bounded(crash.error.strip())}{where}"
         lines = [line.strip() for line in self.log if line.strip()][-QUOTED_LINES:]
         while len(lines) > 1 and sum(map(len, lines)) > QUOTED_CHARACTERS:
             del lines[0]
-        tail = f"Its log ends with: {bounded(' / '.join(lines))}" if lines else "Its log is empty."
-        if (crash := self.crash(log)) is not None:
-            where = f" (at {crash.location})" if crash.location else ""
-            tail = f"It logged: {bounded(crash.error.strip())}{where}"
-        return f"at {max(self.time, 0) / 1e9:.3f} s: {self.node} {self.how}{circumstance}. {tail}"
+        return f"Its log ends with: {bounded(' / '.join(lines))}" if lines else "Its log is empty."
 
 
 @dataclass
@@ -144,7 +147,8 @@ class Downtime:
             return True
         if self.effects & MAKES_SERVERS_QUIT:
             # A server may exit at a disk error, but must be able to start again if its files were not damaged.
-            return not (self.heal_failed and self.was_repaired_before(exited))
+            cannot_start_on_healthy_disk = self.heal_failed and self.was_repaired_before(exited)
+            return not cannot_start_on_healthy_disk
         if self.graceful and exited.code in _PROGRAM_ERRORS:
             return False
         return self.healing is None or exited.started <= self.healing  # a process that the healing started must stay up
@@ -183,31 +187,33 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
 def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
     """Returns a fault's period. The final heal is the one that ends all faults after the main phase."""
     request = fault.recorded[0]
-    targets, effects = request.value.get("targets", ()), effects_of(request)
     heals = [event for event in fault.recorded if event.value.get("action") == "end"]
-    heal_failed = any(event.type is EventType.FAIL for event in heals)
-    end = None
-    if heals and heals[-1].type is EventType.OK:
-        end = heals[-1].time
-    elif fault.begun is not None and fault.begun.type is EventType.FAIL:  # a failed injection is undone at once
-        if final_heal_failed and not effects & MAKES_SERVERS_QUIT:
-            # The injection may have failed because there was nothing to kill: the server was exiting at every start.
-            # Such exits are crashes, so the period counts as one whose healing failed.
-            return Downtime(
-                targets, effects, request.time, healing=request.time, end=fault.begun.time, heal_failed=True
-            )
-        end = None if heal_failed else fault.begun.time
-    return Downtime(
-        targets,
-        effects,
+    period = Downtime(
+        request.value.get("targets", ()),
+        effects_of(request),
         request.time,
         undeclared_kind=fault.kind if declared_effects(request) is None else None,
         healing=heals[0].time if heals else None,
-        end=end,
-        heal_failed=heal_failed,
+        heal_failed=any(event.type is EventType.FAIL for event in heals),
         graceful=any(map(_is_graceful_stop, fault.recorded)),
         kills_child=bool(fault.details.get(CHILD)),
     )
+    if heals and heals[-1].type is EventType.OK:
+        return replace(period, end=heals[-1].time)
+    if fault.begun is not None and fault.begun.type is EventType.FAIL:
+        return _after_failed_injection(period, fault.begun.time, final_heal_failed)
+    return period
+
+
+def _after_failed_injection(period: Downtime, failed_ns: int, final_heal_failed: bool) -> Downtime:
+    """Ends the period when its injection failed, because the harness undoes such a fault at once."""
+    only_kills = period.effects.isdisjoint(MAKES_SERVERS_QUIT)
+    if only_kills and final_heal_failed:
+        # There may have been nothing to kill, because the server was exiting at every start. Those exits are crashes.
+        return Downtime(
+            period.targets, period.effects, period.begin, healing=period.begin, end=failed_ns, heal_failed=True
+        )
+    return period if period.heal_failed else replace(period, end=failed_ns)
 
 
 def _final_downtime(request: Event, latest: Event) -> Downtime:
@@ -224,18 +230,20 @@ def _final_downtime(request: Event, latest: Event) -> Downtime:
 
 
 def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
-    """Returns whether a server exited by itself.
-
-    After a kill, a server may need several attempts to start, for example until a peer is back. An ordinary exit code
-    is therefore a crash only if the attempts run out."""
-    covering = [period for period in periods if period.covers(exited)]
-    attempts_ran_out = any(period.heal_failed for period in covering)
-    # If the server never came back, a disk fault that was repaired before this process started is no excuse.
-    excuses = [period for period in covering if not (attempts_ran_out and period.was_repaired_before(exited))]
-    if exited.expected or any(period.caused(exited) for period in excuses):
+    """Returns whether a server exited by itself."""
+    if exited.expected:
         return False
-    may_be_failed_start = bool(covering) and not exited.signalled
-    return attempts_ran_out or not may_be_failed_start
+    covering = [period for period in periods if period.covers(exited)]
+    if not covering:
+        return True
+    causes = [period for period in covering if period.caused(exited)]
+    never_came_back = any(period.heal_failed for period in covering)
+    if never_came_back:
+        # A disk fault that was repaired before this process started does not explain the exit.
+        excuses = [cause for cause in causes if not cause.was_repaired_before(exited)]
+        return not excuses
+    # A server may need several attempts to start, for example until a peer is back. So ordinary exit codes are allowed.
+    return exited.signalled and not causes
 
 
 def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
@@ -257,8 +265,9 @@ def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
 
 
 def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
-    changes = [each for each in version_changes(nemesis) if each.node == exited.node and each.time <= exited.time]
-    return f" after its {changes[-1].describe()}" if changes else ""
+    on_node = [change for change in version_changes(nemesis) if change.node == exited.node]
+    earlier = [change for change in on_node if change.time <= exited.time]
+    return f" after its {earlier[-1].describe()}" if earlier else ""
 
 
 def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:
@@ -267,8 +276,8 @@ def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     The result continues the sentence "n1 exited with code 1", as in " during the pause at 3.0 s". It may be empty."""
     if upgrade := _after_upgrade(exited, nemesis):
         return upgrade
-    faults = (each for each in fault_intervals(nemesis, FaultInterval) if exited.node in each.names("targets"))
-    recent = [each for each in faults if each.effective and each.overlaps(exited.time - RECENT_NS, exited.earliest)]
+    faults = (fault for fault in fault_intervals(nemesis, FaultInterval) if exited.node in fault.names("targets"))
+    recent = [fault for fault in faults if fault.effective and fault.overlaps(exited.time - RECENT_NS, exited.earliest)]
     if not recent:
         return ""
     if active := [fault for fault in recent if fault.until_ns >= exited.time]:
@@ -324,7 +333,7 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
     return Anomaly(kind="node-failed", text=exited.describe(_describe_context(exited, nemesis), log), details=details)
 
 
-def _most_varied(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
+def _limit_crashes(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     """Limits the crashes, keeping the first at each site, so that a crash loop does not push out the others."""
     first_by_site: dict[str, int] = {}
     for position, anomaly in enumerate(anomalies):
@@ -344,7 +353,8 @@ def _why_no_crash(exited: ServerExit) -> str:
 
 def exit_advice(results: Iterable[Result]) -> list[str]:
     """Returns a remark on how to declare an exit, if a server has crashed with an ordinary exit code."""
-    codes = [each.details["exit_code"] for result in results if result.checker == NAME for each in result.anomalies]
+    exit_results = [result for result in results if result.checker == NAME]
+    codes = [crash.details["exit_code"] for result in exit_results for crash in result.anomalies]
     ordinary = [code for code in codes if code is not None and code < _SIGNALLED]
     if not ordinary:
         return []
@@ -356,26 +366,34 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     events = list(nemesis)
     periods = downtimes(events)
     warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
-    anomalies, unknown_reason = [], None
-    for exited, log, lines_before in _with_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
-        causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
-        if is_crash(exited, periods):
-            if any(_DISK_FULL in line.lower() for line in exited.log):
-                unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
-            else:
-                anomalies.append(_anomaly(exited, events, log, lines_before))
-        elif not causes:
-            warnings.setdefault(exited.node, f"{_why_no_crash(exited)} {exited.describe(log=log)}")
-        elif all(cause.undeclared_kind for cause in causes):
-            kind = str(causes[0].undeclared_kind)
-            text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
-            warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")
+    anomalies = []
+    unknown_reason = None
+    for exited, log, lines_before in _with_logs(sorted(exits, key=attrgetter("time")), logs or {}):
+        if not is_crash(exited, periods):
+            for subject, warning in _exit_warnings(exited, periods, log).items():
+                warnings.setdefault(subject, warning)
+        elif any(_DISK_FULL in line.lower() for line in exited.log):
+            unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
+        else:
+            anomalies.append(_anomaly(exited, events, log, lines_before))
     verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
     return Result(
         checker=NAME,
         verdict=Verdict.INVALID if anomalies else verdict,
-        anomalies=_most_varied(anomalies),
+        anomalies=_limit_crashes(anomalies),
         reason=unknown_reason,
         operations=len(exits),
         details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
     )
+
+
+def _exit_warnings(exited: ServerExit, periods: Sequence[Downtime], log: Sequence[str]) -> dict[str, str]:
+    """Warns of an exit that is not a crash, unless a fault's declared effects explain it. The key is the subject."""
+    causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
+    if not causes:
+        return {exited.node: f"{_why_no_crash(exited)} {exited.describe(log=log)}"}
+    if all(cause.undeclared_kind for cause in causes):
+        kind = str(causes[0].undeclared_kind)
+        text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
+        return {kind: f"{text} {declaration_advice(kind)}"}
+    return {}

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from collections.abc import Sequence
 from contextlib import suppress
-from itertools import islice, pairwise, takewhile
+from itertools import islice, pairwise
 from typing import Final, NamedTuple
 
 import msgspec
@@ -77,6 +77,7 @@ _NESTED: Final = re.compile(
     re.IGNORECASE,
 )
 """Where a structure such as Rust's `Io { source: Error("...") }` holds another error, up to that error's own words."""
+_STRUCTURE_START: Final = re.compile(r"\w(?:\(| \{)|; nested")
 _NESTED_END: Final = re.compile(r'"[,)\s]|"$| }|, \w+: |\)+$')
 _DATA: Final = re.compile(r"\b[A-Z]\w*(?:\(| \{)")
 """The start of a dumped structure, such as `Some(` or `LogId {`."""
@@ -131,60 +132,84 @@ def _mask_quoted_data(quoted: re.Match[str]) -> str:
 
 def parse_crash(lines: Sequence[str]) -> Crash | None:
     """Parses the Python, Go, Rust or JVM stack trace that the first line starts or announces."""
-    return _python(lines) or _go(lines) or _rust(lines) or _java(lines)
+    return _parse_python(lines) or _parse_go(lines) or _parse_rust(lines) or _parse_java(lines)
 
 
 def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
-    """Returns why a process died, given its log: a fatal report, or else a stack trace near the end.
+    """Returns why a process died, given its log.
 
-    If it `gave_up`, which means that it exited by itself with an error code, an error in its last lines is enough."""
-    lines = lines[-MAX_REPORT_LINES:]
+    `gave_up` means that the process exited by itself with an error code. An ordinary error message then counts too."""
+    if not lines:
+        return None
+    crash = _last_fatal_report(lines[-MAX_REPORT_LINES:]) or _last_stack_trace(lines[-MAX_LINES:])
+    if crash is None and gave_up:
+        return _logged_exception(lines[-MAX_LINES:]) or _last_error(lines)
+    return crash
+
+
+def _last_fatal_report(lines: Sequence[str]) -> Crash | None:
     for pattern in _FATAL_REPORTS:
         for start in reversed(range(len(lines))):
-            if found := pattern.search(lines[start]):
+            if headline := pattern.search(lines[start]):
                 report = lines[start : start + MAX_LINES]
-                return _go(report) or _native(found[0].strip(), report)
-    for start in reversed(range(max(0, len(lines) - MAX_LINES), len(lines))):
-        crash = _python(lines[start:]) or _rust(lines[start:]) or _java(lines[start:])
-        if crash is not None and len(lines) - start - crash.lines < MAX_TRAILING_LINES:
+                return _parse_go(report) or _parse_native(headline[0].strip(), report)
+    return None
+
+
+def _last_stack_trace(lines: Sequence[str]) -> Crash | None:
+    for start in reversed(range(len(lines))):
+        tail = lines[start:]
+        crash = _parse_python(tail) or _parse_rust(tail) or _parse_java(tail)
+        if crash is not None and len(tail) - crash.lines < MAX_TRAILING_LINES:
             return crash
-    if not lines or not gave_up:
-        return None
-    return _logged_exception(lines[-MAX_LINES:]) or _last_error(lines)
+    return None
 
 
 def _last_error(lines: Sequence[str]) -> Crash | None:
-    """Returns the error in the last line, even if that has no severity, or else one that was logged just before."""
-    if error := logged_error(lines[-1]):
+    """Returns the error in the last line, or else an error that was logged just before."""
+    if error := logged_error(lines[-1]) or _error_without_severity(lines[-1]):
         return error
-    prefix = _LINE_PREFIX.match(lines[-1])
-    message = lines[-1][prefix.end() if prefix else 0 :].strip()
-    sounds_like_error = _COMPLAINT.search(message) or (prefix and prefix["warning"])
-    if sounds_like_error and not message.startswith("{"):  # a JSON record states its severity, and it was not an error
-        return Crash(message)
-    for line in reversed(lines[-MAX_FAREWELL_LINES - 1 : -1]):
+    preceding_lines = lines[-MAX_FAREWELL_LINES - 1 : -1]
+    for line in reversed(preceding_lines):
         if error := logged_error(line):
             return error
     return None
 
 
+def _error_without_severity(line: str) -> Crash | None:
+    prefix = _LINE_PREFIX.match(line)
+    message = _LINE_PREFIX.sub("", line, count=1).strip()
+    if message.startswith("{"):  # a JSON record always states its severity
+        return None
+    is_redis_warning = prefix is not None and prefix["warning"] is not None
+    return Crash(message) if is_redis_warning or _COMPLAINT.search(message) else None
+
+
 def _logged_exception(lines: Sequence[str]) -> Crash | None:
     """Returns the root cause of a JVM exception that a server logged as an error just before it exited."""
-    messages = [number for number, line in enumerate(lines) if line[:1].strip()]  # frames are indented
-    for start in reversed(messages[-MAX_SHUTDOWN_LINES:]):
+    message_starts = [number for number, line in enumerate(lines) if _is_unindented(line)]
+    for start in reversed(message_starts[-MAX_SHUTDOWN_LINES:]):
         if exception := _JAVA_EXCEPTION.match(lines[start]):
-            # The log message that introduces the chain of exceptions has the severity.
-            headings = [lines[n] for n in messages if n < start and not _JAVA_EXCEPTION.match(lines[n])]
-            is_error = bool(headings) and _SEVERE.search(headings[-1])
+            is_error = _SEVERE.search(_last_log_message(lines[:start]))
             return _with_java_frames(exception[1], lines[start:]) if is_error else None
     return None
 
 
+def _last_log_message(lines: Sequence[str]) -> str:
+    """Returns the last line that is not part of a JVM stack trace."""
+    return next((line for line in reversed(lines) if _is_unindented(line) and not _JAVA_EXCEPTION.match(line)), "")
+
+
+def _is_unindented(line: str) -> bool:
+    return bool(line) and not line[0].isspace()
+
+
 def logged_error(line: str) -> Crash | None:
     """Returns the message of a line that was logged as an error, without its timestamp."""
-    with suppress(msgspec.MsgspecError, UnicodeError, RecursionError):
+    with suppress(msgspec.MsgspecError, UnicodeError, RecursionError):  # if it is not JSON, read it as plain text
         record = msgspec.json.decode(_without_cut_field(line), type=dict[str, object])
-        if str(record.get("level") or record.get("s")).lower() in ("fatal", "panic", "error", "f"):
+        severity = record.get("level") or record.get("s")  # MongoDB writes "s": "F" for fatal
+        if str(severity).lower() in ("fatal", "panic", "error", "f"):
             message = ": ".join(str(record[name]) for name in ("msg", "error") if name in record)
             return Crash(message, str(record.get("caller", "")))
         return None
@@ -202,11 +227,11 @@ def _without_cut_field(line: str) -> str:
 def innermost(error: str) -> str:
     """Returns the last message inside a structure of nested errors, or else the whole error.
 
-    A server often logs one error several times, each in other wrappers."""
+    For `Io { source: Error("disk is full") }`, the result is `disk is full`."""
     for nested in reversed([*_NESTED.finditer(error)]):
-        is_in_structure = re.search(r"\w(?:\(| \{)|; nested", error[: nested.end()])
-        message = _without_data(_NESTED_END.split(error[nested.end() :], 1)[0])
-        if is_in_structure and len(message.split()) > 1:
+        before, after = error[: nested.end()], error[nested.end() :]
+        message = _without_data(_NESTED_END.split(after, maxsplit=1)[0])
+        if _STRUCTURE_START.search(before) and len(message.split()) > 1:
             return message.strip()
     return error
 
@@ -221,19 +246,24 @@ def _without_data(message: str) -> str:
 
 
 def short_error(error: str, limit: int = 120) -> str:
-    """Returns the innermost message of an error.
-
-    One that exceeds the limit is cut after its first clause of several words, which drops advice and dumps of data."""
+    """Returns the innermost message of an error. If that exceeds the limit, drops its advice and dumps of data."""
     error = innermost(error)
     if len(error) <= limit:
         return error
-    clause_start = 0
-    wrappers = [*_WRAPPER.finditer(error)]
-    if len(wrappers) > 1:  # keep only the last, and look for the clause after it
-        error = error[wrappers[-1].start() :].strip()
-        clause_start = len(wrappers[-1][0].lstrip())
+    wrappers = list(_WRAPPER.finditer(error))
+    if len(wrappers) <= 1:
+        return _cut_after_long_clause(error, clause_start=0)
+    # Of "failed to start: cannot open the log: CAUSE", keep "cannot open the log: CAUSE".
+    last_wrapper = wrappers[-1]
+    error = error[last_wrapper.start() :].strip()
+    return _cut_after_long_clause(error, clause_start=len(last_wrapper[0].lstrip()))
+
+
+def _cut_after_long_clause(error: str, clause_start: int) -> str:
+    """Cuts the error after the first clause of MIN_CLAUSE_WORDS words, searching from `clause_start`."""
     for clause_end in _CLAUSE_END.finditer(error, clause_start):
-        if len(error[clause_start : clause_end.start()].split()) >= MIN_CLAUSE_WORDS:
+        clause = error[clause_start : clause_end.start()]
+        if len(clause.split()) >= MIN_CLAUSE_WORDS:
             return error[: clause_end.start()]
         clause_start = clause_end.end()
     return error
@@ -245,7 +275,7 @@ def bounded(line: str) -> str:
     return f"{line[:MAX_QUOTED_CHARACTERS]} [{excess:,} more characters]" if excess > 0 else line
 
 
-def _python(lines: Sequence[str]) -> Crash | None:
+def _parse_python(lines: Sequence[str]) -> Crash | None:
     """Returns the last exception of a chain, with its innermost frames."""
     start = next((number for number, line in enumerate(lines[:2]) if line.startswith(_TRACEBACK)), None)
     if start is None:
@@ -255,7 +285,7 @@ def _python(lines: Sequence[str]) -> Crash | None:
     for number, line in enumerate(lines[start:], start + 1):
         if frame := _PYTHON_FRAME.fullmatch(line):
             frames.insert(0, f"{_short_path(frame[1])}:{frame[2]} in {frame[3]}")
-        elif frames and line[:1].strip():  # the exception is the first line after the frames that is not indented
+        elif frames and _is_unindented(line):  # this line has the exception
             crash = Crash(line, frames[0], lines=number, frames=frames[:MAX_FRAMES])
             frames = []
             if not any(following.startswith(_CHAINED) for following in lines[number : number + 2]):
@@ -263,7 +293,7 @@ def _python(lines: Sequence[str]) -> Crash | None:
     return crash
 
 
-def _go(lines: Sequence[str]) -> Crash | None:
+def _parse_go(lines: Sequence[str]) -> Crash | None:
     """Reads the first goroutine of a panic. Each frame has two lines: the call, and its file."""
     if not lines[0].startswith(_GO_PANIC):
         return None
@@ -275,8 +305,9 @@ def _go(lines: Sequence[str]) -> Crash | None:
         frame = _GO_FRAME.match(line)
         if frame and not _REPORTING_FRAME.search(frame[1]):
             function = "" if call.startswith("goroutine ") else f" in {_go_function(call)}"
+            if not frames:
+                top_frame_line = number
             frames.append(f"{_short_path(frame[1])}:{frame[2]}{function}")
-            top_frame_line = top_frame_line or number
     return Crash(lines[0], frames[0], lines=top_frame_line, frames=frames[:MAX_FRAMES]) if frames else None
 
 
@@ -287,7 +318,7 @@ def _go_function(call: str) -> str:
     return function.rpartition("/")[2]
 
 
-def _native(error: str, lines: Sequence[str]) -> Crash:
+def _parse_native(error: str, lines: Sequence[str]) -> Crash:
     """Reads a backtrace of glibc, gdb or a sanitizer. Without symbols, it has addresses but no location."""
     named, addresses = [], []
     for frame in islice(filter(None, map(_NATIVE_FRAME.match, lines)), MAX_NATIVE_FRAMES):
@@ -295,24 +326,31 @@ def _native(error: str, lines: Sequence[str]) -> Crash:
         addresses.append(f"{frame['address'] or frame['bracketed']} (no symbol)")
         if function and function != "<unknown>" and not _REPORTING_FRAME.search(function):
             named.append(f"{_short_path(frame['file'])} in {function}" if frame["file"] else function)
-    return Crash(error, named[0] if named else "", frames=(named or addresses)[:MAX_FRAMES])
+    if named:
+        return Crash(error, named[0], frames=named[:MAX_FRAMES])
+    return Crash(error, frames=addresses[:MAX_FRAMES])
 
 
-def _rust(lines: Sequence[str]) -> Crash | None:
+def _parse_rust(lines: Sequence[str]) -> Crash | None:
     panic = _RUST_PANIC.search(lines[0])
     if panic is None or len(lines) < 2:
         return None
-    return Crash(f"panic: {lines[1]}", f"{_short_path(panic[1])}:{panic[2]}", 2)
+    return Crash(f"panic: {lines[1]}", f"{_short_path(panic[1])}:{panic[2]}", lines=2)
 
 
-def _java(lines: Sequence[str]) -> Crash | None:
+def _parse_java(lines: Sequence[str]) -> Crash | None:
     thread = _JAVA_THREAD.match(lines[0])
     return _with_java_frames(thread[1], lines) if thread else None
 
 
 def _with_java_frames(error: str, lines: Sequence[str]) -> Crash:
-    matches = takewhile(bool, map(_JAVA_FRAME.match, lines[1 : 1 + MAX_FRAMES]))
-    frames = [f"{frame[2]}:{frame[3]} in {frame[1]}" for frame in matches if frame]
+    frames = []
+    for line in lines[1 : 1 + MAX_FRAMES]:
+        frame = _JAVA_FRAME.match(line)
+        if frame is None:
+            break
+        method, file, line_number = frame.groups()
+        frames.append(f"{file}:{line_number} in {method}")
     return Crash(error, frames[0] if frames else "", frames=frames)
 
 
