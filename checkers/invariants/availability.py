@@ -8,34 +8,40 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
-from raftstorm.checkers.events import FINAL_RESTART
+from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.checkers.history import PENDING, History, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
-from raftstorm.checkers.invariants.outages import (
-    NS,
-    Gap,
-    is_write,
-    served_row,
-    width_s,
-    without_follower_rejections,
-)
-from raftstorm.checkers.invariants.recovery_time import Recovery, by_kind
+from raftstorm.checkers.invariants.outages import NS, Gap, is_write, served_row, width_s, without_follower_rejections
+from raftstorm.checkers.invariants.recovery_time import Period, Recovery, by_kind
 from raftstorm.checkers.verdict import Result
 
 INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."
 ALL: Final = "all operations"
 
+Row = dict[str, Any]
+NamedOperations = Mapping[str, Sequence[Operation]]
+
+
+class _ServedTables(NamedTuple):
+    """The share of operations served and the longest outage, by workload, by replication group and by node."""
+
+    workloads: list[Row]
+    groups: list[Row]
+    nodes: list[Row]
+    width_s: float
+    """The width of the time buckets in the rows."""
+
 
 @dataclass(frozen=True)
 class Availability:
-    """Measures availability for each named group in `workloads`, or for all operations together.
+    """Measures availability for each of the `workloads`, or for all operations together.
 
     `min_share` is between 0 and 1. `max_recovery_s` applies only to recoveries that no other fault disturbed. The
     result's details hold the rows of outages.py, recovery_time.py and failover_time.py.
@@ -50,44 +56,49 @@ class Availability:
     def check(self, recording: Recording, budget: Budget) -> Result:
         nemesis = recording.history.nemesis
         operations = _measured_operations(recording.history)
-        faults = injected_faults(nemesis, operations, recording.exits)
-        recovery = Recovery(operations, nemesis, faults)
-        by_workload = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
         by_group = operations_by_group(operations, recording.statuses)
-
-        end_ns = max((op.done_ns for op in operations), default=0)
-        width, pauses = width_s(end_ns), [Gap(*pause) for pause in recovery.pauses]
-
-        def served_rows(parts: Mapping[str, Sequence[Operation]]) -> list[dict[str, Any]]:
-            return [served_row(name, part, width, end_ns, pauses) for name, part in parts.items()]
-
-        workload_rows, group_rows = served_rows(by_workload or {ALL: operations}), served_rows(by_group)
-        budget.spend()
-        recovery_rows = recovery.rows()
-        for part in by_group.values():
-            _keep_slower(recovery_rows, Recovery(part, nemesis, faults).rows(), part)
-        failovers = measure_failovers(operations, recovery.faults, recording.statuses, recovery.pauses)
-
+        recovery = Recovery(operations, nemesis, injected_faults(nemesis, operations, recording.exits))
         findings = Findings()
-        for row in workload_rows:
+
+        served = self._measure_service(operations, by_group, recovery.pauses)
+        for row in served.workloads:
             self._check_limits(findings, row["name"], row)
-        for row in group_rows:
+        for row in served.groups:
             self._check_limits(findings, f"group {row['name']}", row)
+        budget.spend()
+
+        recovery_rows = _slowest_recoveries(recovery, by_group, nemesis)
         warnings = self._check_recoveries(findings, recovery_rows, recovery)
+        failovers = measure_failovers(operations, recovery.faults, recording.statuses, recovery.pauses)
         return findings.result(
             self.name,
             self._guarantee(),
             operations=len(operations),
-            workloads=workload_rows,
-            nodes=served_rows(_by_node(operations)),
-            width_s=width,
+            workloads=served.workloads,
+            nodes=served.nodes,
+            width_s=served.width_s,
             normal_per_s=recovery.normal,
             recovery=recovery_rows,
             warnings=warnings,
             recovery_by_kind=by_kind(recovery_rows),
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
-            groups=group_rows,
+            groups=served.groups,
+        )
+
+    def _measure_service(
+        self, operations: Sequence[Operation], by_group: NamedOperations, load_pauses: Sequence[Period]
+    ) -> _ServedTables:
+        end_ns = max((op.done_ns for op in operations), default=0)
+        width = width_s(end_ns)
+        pauses = [Gap(*pause) for pause in load_pauses]
+
+        def table(parts: NamedOperations) -> list[Row]:
+            return [served_row(name, part, width, end_ns, pauses) for name, part in parts.items()]
+
+        by_workload = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
+        return _ServedTables(
+            table(by_workload or {ALL: operations}), table(by_group), table(_by_node(operations)), width
         )
 
     def _check_recoveries(self, findings: Findings, rows: Sequence[Mapping[str, Any]], recovery: Recovery) -> list[str]:
@@ -95,7 +106,7 @@ class Availability:
         if self.max_recovery_s is None:
             return []
         healed = [row for row in rows if row["lifted_s"] is not None]
-        undisturbed = [row for row in healed if not row["meanwhile"]]
+        undisturbed = [row for row in healed if not row["meanwhile"]]  # that column lists other faults and pauses
         for row in undisturbed:
             _check_recovery(findings, self.max_recovery_s, row, recovery)
         skipped = len(healed) - len(undisturbed)
@@ -132,22 +143,27 @@ def _measured_operations(history: History) -> Sequence[Operation]:
     return [op for op in without_follower_rejections(history.operations) if op.invoked < restart]
 
 
-def _keep_slower(
-    rows: Sequence[dict[str, Any]], group_rows: Sequence[Mapping[str, Any]], operations: Sequence[Operation]
-) -> None:
-    """Raises the recovery times in `rows`, in place, to those of a replication group that was slower.
+def _slowest_recoveries(cluster: Recovery, by_group: NamedOperations, nemesis: Sequence[Event]) -> list[Row]:
+    """Returns a row of recovery times for each fault. The cluster has recovered only when its slowest group has."""
+    rows = cluster.rows()
+    for operations in by_group.values():
+        group_rows = Recovery(operations, nemesis, cluster.faults).rows()
+        writes = list(filter(is_write, operations))
+        for row, group_row in zip(rows, group_rows, strict=True):
+            for column, requests in (("first_ok_ms", operations), ("first_write_ms", writes)):
+                if _is_group_slower(group_row, row, column, requests):
+                    row[column] = group_row[column]
+                    row["meanwhile"] = list(dict.fromkeys(row["meanwhile"] + group_row["meanwhile"]))
+    return rows
 
-    The cluster has recovered only when its last group has. `operations` are those of the group."""
-    requests = {"first_ok_ms": operations, "first_write_ms": list(filter(is_write, operations))}
-    for row, group_row in zip(rows, group_rows, strict=True):
-        for column in requests:
-            group_ms = group_row[column]
-            if row[column] is None or group_ms is None or group_ms <= row[column]:
-                continue
-            healed_ns = round(row["lifted_s"] * NS)
-            if was_in_demand(requests[column], healed_ns, healed_ns + round(group_ms * 1e6)):
-                row[column] = group_ms
-                row["meanwhile"] = list(dict.fromkeys(row["meanwhile"] + group_row["meanwhile"]))
+
+def _is_group_slower(group_row: Row, cluster_row: Row, column: str, requests: Sequence[Operation]) -> bool:
+    """Compares two recovery times. A group does not count as slow if clients were not sending it requests."""
+    group_ms, cluster_ms = group_row[column], cluster_row[column]
+    if group_ms is None or cluster_ms is None:
+        return False
+    healed_ns = round(cluster_row["lifted_s"] * NS)
+    return group_ms > cluster_ms and was_in_demand(requests, healed_ns, healed_ns + round(group_ms * 1e6))
 
 
 def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], recovery: Recovery) -> None:

@@ -70,14 +70,43 @@ def _unknown_reason(tally: Counter[str], findings: Findings) -> str | None:
     return None
 
 
-class _ReadStart(NamedTuple):
-    """The state of the successful transfers when a read began."""
+class _Checkpoint(NamedTuple):
+    """The state of `_Transfers` when a read began."""
 
     settled: Balances
-    """The net effect of those that had completed."""
     in_flight: list[Operation]
     invoked_count: int
-    """How many had been invoked."""
+
+
+class _Transfers:
+    """The transfers up to the current event of a replay of the history."""
+
+    def __init__(self) -> None:
+        self.indeterminate = IndeterminateTransfers()
+        # The other fields cover only the transfers that succeed.
+        self._invoked: list[Operation] = []
+        self._in_flight: dict[int, Operation] = {}
+        self._settled: Balances = {}
+        """The net effect of the completed transfers."""
+
+    def observe(self, transfer: Operation, *, is_completion: bool) -> None:
+        change = change_of(transfer)
+        if change is None:
+            return
+        if transfer.outcome is EventType.INFO:
+            self.indeterminate.add(change)
+        elif is_completion:
+            del self._in_flight[transfer.invoked]
+            change.add_to(self._settled)
+        else:
+            self._in_flight[transfer.invoked] = transfer
+            self._invoked.append(transfer)
+
+    def checkpoint(self) -> _Checkpoint:
+        return _Checkpoint(dict(self._settled), list(self._in_flight.values()), len(self._invoked))
+
+    def active_since(self, checkpoint: _Checkpoint) -> list[Operation]:
+        return [*checkpoint.in_flight, *self._invoked[checkpoint.invoked_count :]]
 
 
 class _BankCheck:
@@ -88,22 +117,39 @@ class _BankCheck:
         self._key = key
         self._findings = findings
         self._tally = tally
-        self._first: Operation | None = None
+        self._first_read: Operation | None = None
         """The first valid read, which defines the accounts and the total if they are not given."""
-        self._indeterminate = IndeterminateTransfers()
+        self._transfers = _Transfers()
         self._explaining = rules.initial is not None and rules.linearizable
         """True while we still search for the transfers that explain each read."""
         self._undecided = 0
 
     def check(self, operations: Sequence[Operation], budget: Budget) -> None:
-        for number, (read, at_start, successful) in enumerate(_reads(operations, self._indeterminate)):
+        for number, (read, start) in enumerate(self._replay(operations)):
             if number % 256 == 0:
                 budget.spend()
             self._tally["reads"] += 1
-            if self._check_read(read) and self._explaining:
-                concurrent = [*at_start.in_flight, *successful[at_start.invoked_count :]]
-                self._explain(read, at_start.settled, concurrent)
+            is_valid = self._check_read(read)
+            if is_valid and self._first_read is None:
+                self._first_read = read
+            if is_valid and self._explaining:
+                self._explain(read, start.settled, self._transfers.active_since(start))
         self._tally["transfers"] += sum(op.f == "transfer" and op.outcome is EventType.OK for op in operations)
+
+    def _replay(self, operations: Sequence[Operation]) -> Iterator[tuple[Operation, _Checkpoint]]:
+        """Feeds the transfers to `self._transfers` in event order, and yields each successful read as it completes."""
+        by_event = {op.invoked: op for op in operations if op.outcome is not EventType.FAIL}
+        by_event |= {op.returned: op for op in operations if op.outcome is EventType.OK}
+        read_starts: dict[int, _Checkpoint] = {}
+        for index in sorted(by_event):
+            op = by_event[index]
+            if op.f == "transfer":
+                self._transfers.observe(op, is_completion=index == op.returned)
+            elif op.f == "read" and op.outcome is EventType.OK:
+                if index == op.invoked:
+                    read_starts[op.invoked] = self._transfers.checkpoint()
+                else:
+                    yield op, read_starts.pop(op.invoked)
 
     def _check_read(self, read: Operation) -> bool:
         """Returns True if a read's accounts, total and signs are right, and otherwise reports it."""
@@ -113,44 +159,51 @@ class _BankCheck:
             text = f"process {read.process} read {value(read.value)} {at(read.done_ns)}: {problem}"
             self._findings.report(kind, text, *others, read, key=self._key)
             if kind not in self._findings.allowed:
-                break
-        if correct:
-            self._first = self._first or read
+                break  # one violation per read is enough
         return correct
 
     def _violations(self, read: Operation) -> Iterator[tuple[str, str, list[Operation]]]:
-        """Yields the kind and the text of each finding about a read, with the other operations that show it."""
-        balances, first, rules = read.value, self._first, self._rules
-        if not isinstance(balances, dict) or not all(type(one) in (int, float) for one in balances.values()):
+        """Yields the kind and the text of each finding about a read, with any earlier read that it contradicts."""
+        balances = read.value
+        if not isinstance(balances, dict) or not all(type(balance) in (int, float) for balance in balances.values()):
             yield "not-balances", "not a number for every account", []
             return
-        first_read = [first] if first is not None else []  # it is evidence only for what the rules leave open
-        expected = rules.initial
-        if expected is None:
-            expected = balances if first is None else first.value
-        if differing_accounts := sorted(balances.keys() ^ expected.keys()):
-            problem = f"missing or unexpected accounts: {listing(differing_accounts)}"
-            yield "other-accounts", problem, first_read if rules.initial is None else []
-        total = rules.total if rules.total is not None else sum(expected.values())
-        if sum(balances.values()) != total:
-            problem = f"{sum(balances.values()):,} in total instead of {total:,}"
-            yield "wrong-total", problem, first_read if rules.total is None and rules.initial is None else []
-        below = [account for account, balance in balances.items() if balance < 0]
-        if below and not rules.negative_allowed:
-            yield "negative-balance", f"below zero: {listing(below)}", []
+
+        reference, shown_by = self._reference_balances(read)
+        if differing_accounts := sorted(balances.keys() ^ reference.keys()):
+            yield "other-accounts", f"missing or unexpected accounts: {listing(differing_accounts)}", shown_by
+
+        total = sum(balances.values())
+        if self._rules.total is None:
+            if total != sum(reference.values()):
+                yield "wrong-total", f"{total:,} in total instead of {sum(reference.values()):,}", shown_by
+        elif total != self._rules.total:
+            yield "wrong-total", f"{total:,} in total instead of {self._rules.total:,}", []
+
+        overdrawn = [account for account, balance in balances.items() if balance < 0]
+        if overdrawn and not self._rules.negative_allowed:
+            yield "negative-balance", f"below zero: {listing(overdrawn)}", []
+
+    def _reference_balances(self, read: Operation) -> tuple[Mapping[str, int], list[Operation]]:
+        """Returns the balances with which to compare a read, and the earlier read that showed them, if any."""
+        if self._rules.initial is not None:
+            return self._rules.initial, []
+        if self._first_read is not None:
+            return self._first_read.value, [self._first_read]
+        return read.value, []
 
     def _explain(self, read: Operation, settled: Balances, concurrent: Sequence[Operation]) -> None:
         """Searches for the concurrent and indeterminate transfers that account for a read's balances."""
         assert self._rules.initial is not None
-        taken = self._indeterminate.sum  # the effect of the indeterminate transfers that explained earlier reads
-        unexplained = {  # for each account, the part of its balance that no known transfer accounts for
-            account: rest
-            for account, initial in self._rules.initial.items()
-            if (rest := read.value[account] - initial - settled.get(account, 0) - taken.get(account, 0))
-        }
+        assumed = self._transfers.indeterminate.sum  # the indeterminate transfers that explained earlier reads
+        unexplained = {}
+        for account, initial in self._rules.initial.items():
+            difference = read.value[account] - initial - settled.get(account, 0) - assumed.get(account, 0)
+            if difference:
+                unexplained[account] = difference
         changes = [change for op in concurrent if (change := change_of(op)) is not None]
         try:
-            explained = self._indeterminate.explain(unexplained, changes)
+            explained = self._transfers.indeterminate.explain(unexplained, changes)
         except Undecided:
             self._undecided += 1
             self._tally["snapshots_undecided"] += 1
@@ -160,49 +213,16 @@ class _BankCheck:
             self._tally["snapshots_explained"] += 1
         else:
             self._explaining = False  # later reads would repeat this anomaly
-            self._no_snapshot(read, concurrent)
+            self._report_no_snapshot(read, concurrent)
 
-    def _no_snapshot(self, read: Operation, concurrent: Sequence[Operation]) -> None:
+    def _report_no_snapshot(self, read: Operation, concurrent: Sequence[Operation]) -> None:
         text = (
             f"process {read.process} read {value(read.value)} {at(read.done_ns)}: given all transfers "
             f"acknowledged before it began, no choice among the {len(concurrent):,} in flight and the "
-            f"{len(self._indeterminate):,} indeterminate ones gives these balances"
+            f"{len(self._transfers.indeterminate):,} indeterminate ones gives these balances"
         )
-        self._findings.report(
-            "no-snapshot", text, read, *(concurrent if len(concurrent) < MAX_LISTED else ()), key=self._key
-        )
-
-
-def _reads(
-    operations: Sequence[Operation], indeterminate: IndeterminateTransfers
-) -> Iterator[tuple[Operation, _ReadStart, list[Operation]]]:
-    """Yields successful reads in completion order, each with the state when it began and the successful transfers
-    invoked so far. Adds indeterminate transfers to `indeterminate` along the way.
-    """
-    endpoints = [(op.invoked, False, op) for op in operations if op.outcome is not EventType.FAIL]
-    endpoints += [(op.returned, True, op) for op in operations if op.outcome is EventType.OK]
-    endpoints.sort(key=lambda endpoint: endpoint[0])
-    settled: Balances = {}
-    successful: list[Operation] = []
-    in_flight: dict[int, Operation] = {}
-    open_reads: dict[int, _ReadStart] = {}
-    for _, completed, op in endpoints:
-        if op.f == "transfer":
-            change = change_of(op)
-            if change is None:
-                continue
-            if op.outcome is EventType.INFO:
-                indeterminate.add(change)
-            elif completed:
-                del in_flight[op.invoked]
-                change.add_to(settled)
-            else:
-                in_flight[op.invoked] = op
-                successful.append(op)
-        elif op.f == "read" and completed:
-            yield op, open_reads.pop(op.invoked), successful
-        elif op.f == "read" and op.outcome is EventType.OK:
-            open_reads[op.invoked] = _ReadStart(dict(settled), list(in_flight.values()), len(successful))
+        listed = concurrent if len(concurrent) < MAX_LISTED else ()
+        self._findings.report("no-snapshot", text, read, *listed, key=self._key)
 
 
 def change_of(op: Operation) -> Change | None:

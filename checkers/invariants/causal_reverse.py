@@ -7,8 +7,7 @@ Inserts are either adds to a set that is read whole (`write` in Jepsen's workloa
 once and are read in groups. Indeterminate inserts and removed elements never count as missing. An element that is added
 repeatedly has the times of its first invocation and first acknowledgement.
 
-It suffices to test the latest insert in each read. The inserts acknowledged before it are a prefix of the
-acknowledgement order, so counting them takes time proportional to the size of the read.
+For each read, it suffices to test the insert that was sent last among those that the read saw.
 """
 
 from __future__ import annotations
@@ -47,7 +46,7 @@ class CausalReverse:
         """
         findings = Findings()
         live = [op for op in recording.history.operations if op.outcome is not EventType.FAIL]
-        checked = _check_groups(transactions_of(live), findings)
+        checked = _check_transactions(transactions_of(live), findings)
         for key, operations in by_key([op for op in live if op.f != "txn"]).items():
             budget.spend()
             checked += _check_set(key, operations, findings)
@@ -64,68 +63,89 @@ class CausalReverse:
 class _Inserts:
     """The operations that first sent and first acknowledged each insert."""
 
-    numbers: dict[Hashable, int] = field(default_factory=dict)
-    """Each insert's position in the two lists."""
+    ids: dict[Hashable, int] = field(default_factory=dict)
+    """The id of each inserted element or key. Ids are positions in the two lists."""
     sent: list[Operation] = field(default_factory=list)
     acknowledged: list[Operation | None] = field(default_factory=list)
 
     def add(self, name: Hashable, op: Operation) -> None:
-        number = self.numbers.setdefault(name, len(self.numbers))
-        if number == len(self.sent):
+        if name not in self.ids:
+            self.ids[name] = len(self.sent)
             self.sent.append(op)
             self.acknowledged.append(None)
-        before = self.acknowledged[number]
-        if op.outcome is EventType.OK and (before is None or op.returned < before.returned):
-            self.acknowledged[number] = op
+        if op.outcome is EventType.OK:
+            earliest = self.acknowledged[self.ids[name]]
+            if earliest is None or op.returned < earliest.returned:
+                self.acknowledged[self.ids[name]] = op
 
-    def acknowledged_at(self, removed: Iterable[Hashable]) -> NDArray[np.int64]:
-        """Returns when each insert was acknowledged; PENDING for removed elements, which may be missing."""
-        times = np.array([PENDING if op is None else op.returned for op in self.acknowledged], dtype=np.int64)
-        times[[self.numbers[name] for name in removed if name in self.numbers]] = PENDING
-        return times
+    def precedes(self, first_id: int, second_id: int) -> bool:
+        """Returns True if the first insert was acknowledged before the second was sent."""
+        first = self.acknowledged[first_id]
+        return first is not None and first.returned < self.sent[second_id].invoked
 
 
 # Sets, read whole.
 
 
+class _InsertOrder:
+    """The event indexes at which a set's inserts were sent and acknowledged, as arrays by id."""
+
+    def __init__(self, inserts: _Inserts, removed: Iterable[Hashable]) -> None:
+        self._sent_at = np.array([op.invoked for op in inserts.sent], dtype=np.int64)
+        self._acknowledged_at = np.array([op.returned if op else PENDING for op in inserts.acknowledged], np.int64)
+        removed_ids = [inserts.ids[element] for element in removed if element in inserts.ids]
+        self._acknowledged_at[removed_ids] = PENDING  # no read has to show these
+        self._sorted_acknowledgements = np.sort(self._acknowledged_at)
+
+    def last_sent(self, seen_ids: NDArray[np.int64]) -> int:
+        return int(seen_ids[np.argmax(self._sent_at[seen_ids])])
+
+    def oldest_missed(self, seen_ids: NDArray[np.int64], latest_id: int) -> int | None:
+        """Returns the oldest unseen insert that was acknowledged before `latest_id` was sent, if there is one."""
+        sent_at = self._sent_at[latest_id]
+        # Comparing counts first keeps the time for a correct read proportional to the size of that read.
+        required_count = np.searchsorted(self._sorted_acknowledgements, sent_at)
+        if np.count_nonzero(self._acknowledged_at[seen_ids] < sent_at) == required_count:
+            return None
+        required_ids = np.flatnonzero(self._acknowledged_at < sent_at)
+        missed_ids = np.setdiff1d(required_ids, seen_ids)
+        return int(missed_ids[np.argmin(self._acknowledged_at[missed_ids])])
+
+
 def _check_set(key: str | None, operations: Sequence[Operation], findings: Findings) -> int:
+    """Reports the reversals in one set, and returns the number of reads that saw an insert."""
     inserts = _Inserts()
     for op in operations:
         if op.f in INSERTS:
             inserts.add(canonical(op.value), op)
-    removed = {canonical(op.value) for op in operations if op.f == "remove"}
-    sent_at = np.array([op.invoked for op in inserts.sent], dtype=np.int64)
-    acknowledged_at = inserts.acknowledged_at(removed)
-    acknowledgements = np.sort(acknowledged_at)
+    order = _InsertOrder(inserts, removed={canonical(op.value) for op in operations if op.f == "remove"})
+    reads = [op for op in operations if op.f == "read" and op.outcome is EventType.OK and op.value is not None]
     checked = 0
-    for read in operations:
-        if read.f != "read" or read.outcome is not EventType.OK or read.value is None:
-            continue
+    for read in reads:
         if not isinstance(read.value, list):
             raise ModelMismatch(read.invoked, f"a read must return a list of inserted values, not {value(read.value)}")
-        seen = _numbers(inserts.numbers, read.value)
-        if len(seen):
+        seen_ids = _inserted_ids(inserts.ids, read.value)
+        if len(seen_ids):
             checked += 1
-            latest = int(seen[np.argmax(sent_at[seen])])
-            required_count = np.searchsorted(acknowledgements, sent_at[latest])
-            if (acknowledged_at[seen] < sent_at[latest]).sum() < required_count:
-                missed = np.setdiff1d(np.flatnonzero(acknowledged_at < sent_at[latest]), seen)
-                oldest_missed = int(missed[np.argmin(acknowledged_at[missed])])
-                _report_reversal(findings, key, inserts, read, latest=latest, missed=oldest_missed)
+            latest = order.last_sent(seen_ids)
+            missed = order.oldest_missed(seen_ids, latest)
+            if missed is not None:
+                _report_reversal(findings, key, inserts, read, latest=latest, missed=missed)
     return checked
 
 
-def _numbers(numbers: Mapping[Hashable, int], elements: Sequence[Any]) -> NDArray[np.int64]:
+def _inserted_ids(ids: Mapping[Hashable, int], elements: Sequence[Any]) -> NDArray[np.int64]:
     """Returns the distinct ids of the elements that were actually inserted."""
-    names = elements if set(map(type, elements)) <= {int, str} else list(map(canonical, elements))
-    found = np.fromiter(map(numbers.get, names, repeat(NEVER_INSERTED)), np.int64, len(names))
-    return np.unique(found[found != NEVER_INSERTED])
+    is_canonical = set(map(type, elements)) <= {int, str}
+    names = elements if is_canonical else list(map(canonical, elements))
+    element_ids = np.fromiter(map(ids.get, names, repeat(NEVER_INSERTED)), np.int64, len(names))
+    return np.unique(element_ids[element_ids != NEVER_INSERTED])
 
 
 # Transactions, read in groups.
 
 
-def _check_groups(transactions: Sequence[Operation], findings: Findings) -> int:
+def _check_transactions(transactions: Sequence[Operation], findings: Findings) -> int:
     inserts = _Inserts()
     for op in transactions:
         for f, key, _ in op.value:
@@ -135,27 +155,22 @@ def _check_groups(transactions: Sequence[Operation], findings: Findings) -> int:
     for read in transactions:
         if read.outcome is not EventType.OK:
             continue
-        observed = [(inserts.numbers[name], what) for name, what in _reads(read) if name in inserts.numbers]
-        seen = [number for number, what in observed if what is not None]
+        observed = [(inserts.ids[name], result) for name, result in _external_reads(read) if name in inserts.ids]
+        seen = [insert for insert, result in observed if result is not None]
         if seen:
             checked += 1
-            latest = max(seen, key=lambda number: inserts.sent[number].invoked)
-            missed = [number for number, what in observed if what is None and _before(inserts, number, latest)]
+            latest = max(seen, key=lambda insert: inserts.sent[insert].invoked)
+            missed = [insert for insert, result in observed if result is None and inserts.precedes(insert, latest)]
             if missed:
                 _report_reversal(findings, read.key, inserts, read, latest=latest, missed=missed[0])
     return checked
 
 
-def _reads(op: Operation) -> list[tuple[Hashable, Any]]:
+def _external_reads(op: Operation) -> list[tuple[Hashable, Any]]:
     """Returns the keys that a transaction read without writing them, with the values that it saw."""
     written = {qualified_key(op, key) for f, key, _ in op.value if f == "w"}
     reads = [(qualified_key(op, key), seen) for f, key, seen in op.value if f == "r"]
     return [(name, seen) for name, seen in reads if name not in written]
-
-
-def _before(inserts: _Inserts, one: int, other: int) -> bool:
-    acknowledged = inserts.acknowledged[one]
-    return acknowledged is not None and acknowledged.returned < inserts.sent[other].invoked
 
 
 def _report_reversal(
@@ -164,12 +179,12 @@ def _report_reversal(
     first, second = inserts.acknowledged[missed], inserts.sent[latest]
     assert first is not None
     text = (
-        f"process {first.process}'s insert of {_what(first)} was acknowledged {at(first.done_ns)}, before "
-        f"process {second.process}'s of {_what(second)} was sent {at(second.invoke.time)}, but process "
-        f"{read.process} saw the second without the first {at(read.done_ns)}"
+        f"process {first.process}'s insert of {_describe_inserted(first)} was acknowledged {at(first.done_ns)}, "
+        f"before process {second.process}'s of {_describe_inserted(second)} was sent {at(second.invoke.time)}, "
+        f"but process {read.process} saw the second without the first {at(read.done_ns)}"
     )
     findings.report("causal-reverse", text, first, second, read, key=key)
 
 
-def _what(op: Operation) -> str:
+def _describe_inserted(op: Operation) -> str:
     return ", ".join(value(key) for f, key, _ in op.value if f == "w") if op.f == "txn" else value(op.value)

@@ -14,7 +14,7 @@ A request that a read misses but a later read contains is only counted as stale.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -55,10 +55,11 @@ class ExactlyOnce:
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
         tally = Counter[str]()
-        settled = _settled_index(recording.history.nemesis)
+        healed_index = _healed_index(recording.history.nemesis)
         for key, operations in by_key(recording.history.operations).items():
-            set_operations = [renamed for op in operations if (renamed := self._renamed(op)) is not None]
-            _Requests(key, set_operations, findings, tally).check(budget, settled, allow_duplicates=self.at_least_once)
+            set_operations = list(self._as_set_operations(operations))
+            requests = _Requests(key, set_operations, findings, tally)
+            requests.check(budget, healed_index, allow_duplicates=self.at_least_once)
         return findings.result(
             self.name,
             AT_LEAST_ONCE if self.at_least_once else GUARANTEE,
@@ -67,14 +68,16 @@ class ExactlyOnce:
             **{name: tally[name] for name in ("requests", "retried", "attempts", "reads", "stale")},
         )
 
-    def _renamed(self, op: Operation) -> Operation | None:
-        """Presents requests as adds to a set, so that the set analysis applies. Returns None for other operations."""
-        if op.f == self.read:
-            return op if op.f == "read" else msgspec.structs.replace(op, f="read")
-        return msgspec.structs.replace(op, f="add", value=op.invoke.value) if op.f == self.request else None
+    def _as_set_operations(self, operations: Iterable[Operation]) -> Iterator[Operation]:
+        """Presents requests as adds to a set, so that the analysis of set_full.py applies."""
+        for op in operations:
+            if op.f == self.read:
+                yield op if op.f == "read" else msgspec.structs.replace(op, f="read")
+            elif op.f == self.request:
+                yield msgspec.structs.replace(op, f="add", value=op.invoke.value)
 
 
-def _settled_index(nemesis: Sequence[Event]) -> int:
+def _healed_index(nemesis: Sequence[Event]) -> int:
     """Returns the index of the event after which no fault keeps a replica behind.
 
     That is -1 if there was no fault, and PENDING if the faults were never healed."""
@@ -102,7 +105,7 @@ class _Requests:
             if op.f == "add":
                 self._attempts.setdefault(canonical(op.value), []).append(op)
 
-    def check(self, budget: Budget, settled: int, *, allow_duplicates: bool) -> None:
+    def check(self, budget: Budget, healed_index: int, *, allow_duplicates: bool) -> None:
         observations = SetObservations(self._operations, budget)
         outcomes = Outcomes(observations)
         self._count(observations, int(outcomes.stale.sum()))
@@ -117,17 +120,22 @@ class _Requests:
                 "but it had not been sent or had failed"
             )
             self._findings.report("never-sent", text, read, key=self._key, request=element)
-        self._check_losses(observations, outcomes, settled)
+        self._check_losses(observations, outcomes, healed_index)
 
-    def _check_losses(self, observations: SetObservations, outcomes: Outcomes, settled: int) -> None:
-        """Reports the requests that a decisive read missed: one that cannot be stale, or that began after `settled`."""
-        requests = list(observations.numbers)  # indexed by id, like the arrays
+    def _check_losses(self, observations: SetObservations, outcomes: Outcomes, healed_index: int) -> None:
+        """Reports the requests that disappeared for good, unless only stale reads can have missed them."""
+        fresh_read = self._last_fresh_read(healed_index)
+        # These arrays have one entry for each of the `requests`.
+        requests = list(observations.numbers)
+        took_effect_before = observations.known < fresh_read
+        unseen_since = observations.last_seen < fresh_read
+        for position in np.flatnonzero(outcomes.lost & took_effect_before & unseen_since).tolist():
+            self._report_lost(self._attempts[requests[position]], int(observations.last_missing[position]))
+
+    def _last_fresh_read(self, healed_index: int) -> int:
+        """Returns the invocation index of the last read that has no excuse for being stale, or -1."""
         reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
-        decisive = (op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > settled)
-        last_decisive = max(decisive, default=-1)
-        is_lost = outcomes.lost & (observations.known < last_decisive) & (observations.last_seen < last_decisive)
-        for request_id in np.flatnonzero(is_lost).tolist():
-            self._report_lost(self._attempts[requests[request_id]], int(observations.last_missing[request_id]))
+        return max((op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > healed_index), default=-1)
 
     def _count(self, observations: SetObservations, stale: int) -> None:
         self._tally["requests"] += len(self._attempts)
@@ -135,18 +143,18 @@ class _Requests:
         self._tally["attempts"] += sum(map(len, self._attempts.values()))
         self._tally["reads"] += observations.reads
         self._tally["stale"] += stale
-        self._tally["effective"] += int((observations.known < PENDING).sum())
+        self._tally["effective"] += int((observations.known < PENDING).sum())  # acknowledged, or seen by a read
 
     def _check_responses(self, attempts: Iterable[Operation]) -> None:
         acknowledged = [op for op in attempts if op.outcome is EventType.OK]
         for op in acknowledged[1:]:
-            if _differ(acknowledged[0], op):
+            if _responses_differ(acknowledged[0], op):
                 self._report_different_responses(acknowledged[0], op)
 
     def _report_different_responses(self, one: Operation, other: Operation) -> None:
         text = (
-            f"the request {value(one.value)} returned {_response(one)} to process {one.process} "
-            f"{at(one.done_ns)}, and {_response(other)} to process {other.process} {at(other.done_ns)}"
+            f"the request {value(one.value)} returned {_describe_response(one)} to process {one.process} "
+            f"{at(one.done_ns)}, and {_describe_response(other)} to process {other.process} {at(other.done_ns)}"
         )
         self._findings.report("answered-differently", text, one, other, key=self._key, request=one.value)
 
@@ -165,25 +173,25 @@ class _Requests:
     def _report_lost(self, attempts: list[Operation], read_invoked: int) -> None:
         def describe() -> Description:
             read = next(op for op in self._operations if op.invoked == read_invoked)
-            acked = [op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked]
-            how = f"was acknowledged to process {acked[0].process} {at(acked[0].done_ns)}" if acked else "was seen"
+            ack = next((op for op in attempts if op.outcome is EventType.OK and op.returned < read.invoked), None)
+            how = f"was acknowledged to process {ack.process} {at(ack.done_ns)}" if ack else "was seen"
             text = (
                 f"the request {value(attempts[0].value)} {how}, and process {read.process}'s read, which began "
                 f"{at(read.invoke.time)}, does not contain it, nor does any later read"
             )
-            return text, (*acked[:1], read)
+            return text, [ack, read] if ack else [read]
 
         self._findings.add("lost", describe, key=self._key, request=attempts[0].value)
 
 
-def _differ(one: Operation, other: Operation) -> bool:
+def _responses_differ(one: Operation, other: Operation) -> bool:
     assert one.completion is not None
     assert other.completion is not None
     indexes = {one.completion.log_index, other.completion.log_index} - {None}
     return len(indexes) > 1 or canonical(one.completion.value) != canonical(other.completion.value)
 
 
-def _response(op: Operation) -> str:
+def _describe_response(op: Operation) -> str:
     assert op.completion is not None
     index = f" at log index {op.completion.log_index}" if op.completion.log_index is not None else ""
     return f"{value(op.completion.value)}{index}"

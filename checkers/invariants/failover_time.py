@@ -1,25 +1,17 @@
 """Measures failover time: from a fault that removes the leader, to the first write that a new leader acknowledges.
 
-**Which faults count.** The status polls identify the leader. A fault removes it if the leader was connected to a
-majority before the fault and is not afterwards, while some other node still is. If the same node still leads after the
-fault, there was no failover. A failover during which the user paused the load cannot be measured.
+A fault removes the leader if it takes away the leader's quorum, while some other node still has one. A quorum is a
+majority of the replicas, and of each *supporting tier*: a service such as a lock server, whose nodes never lead. The
+status polls identify the leader. In a sharded system, each replication group is measured by the writes to its own keys.
 
-**Tiers and groups.** A system may have supporting tiers, such as a lock service, whose nodes never lead. The leader
-then needs a majority of every tier. In a sharded system, each replication group is measured separately, by the writes
-to its own keys. In both cases, other nodes may elect the leader, so the replicas may need no majority of their own. We
-assume so if a new leader appears during the fault.
-
-**Precision.** The time at which a real fault took effect is known only as an interval. A failover is measured from the
-start of that interval, but only writes that were invoked after its end count. An isolated leader may acknowledge even
-those, so a write must also go through another node, and complete after the new leader was last seen to follow the old
-one. The result is thus an upper bound, whose resolution depends on the write rate.
+The time at which a real fault took effect is known only as an interval. A failover is measured from the start of that
+interval, but only writes that were invoked after its end count. The result is thus an upper bound.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from dataclasses import dataclass
 from itertools import islice
 from math import inf
 from operator import attrgetter
@@ -42,6 +34,9 @@ OPAQUE: Final = frozenset({Effect.CHANGES_MEMBERSHIP, Effect.RESTARTS_PROCESS})
 DEFERRED: Final = ("after_effects", "torn")
 """Faults with these parameters wait for the node to act, so they start only when they are confirmed."""
 
+_UNSHARDED: Final = ""
+"""The name of the only replication group of a system without shards."""
+
 Status = Mapping[str, Any]
 
 
@@ -59,101 +54,145 @@ def measure_failovers(
     load_pauses: Sequence[Period] = (),
 ) -> list[dict[str, Any]]:
     """Returns one row per failover. `meanwhile` lists further outages that began before the first write succeeded."""
-    # An outage is a fault that stops nodes or cuts links, or that may do so without the history showing it.
-    outages = [fault for fault in faults if _stopped(fault) or _cut(fault) or fault.effects & OPAQUE]
+    outages = list(_outages(faults))
     if not outages:
         return []
+    groups = list(_groups(operations, statuses, first_fault_ns=faults[0].from_ns))
+    rows = [group.measure_failover(outage, load_pauses) for outage in outages for group in groups]
+    return [row for row in rows if row is not None]
+
+
+class _Outage(NamedTuple):
+    """A confirmed fault that stops nodes or cuts links, or that may do so without the history showing it."""
+
+    fault: FaultInterval
+    start_ns: int
+    confirmed_ns: int
+    already_active: Sequence[FaultInterval]
+    """The earlier faults of this sort that had not been healed by `start_ns`."""
+    later: Sequence[FaultInterval]
+
+    @property
+    def all_active(self) -> list[FaultInterval]:
+        return [*self.already_active, self.fault]
+
+
+def _outages(faults: Sequence[FaultInterval]) -> Iterator[_Outage]:
+    disruptive = [fault for fault in faults if _stopped_nodes(fault) or _cut_links(fault) or fault.effects & OPAQUE]
+    for index, fault in enumerate(disruptive):
+        if fault.confirmed_ns is not None:
+            is_deferred = any(fault.details.get(parameter) for parameter in DEFERRED)
+            start_ns = fault.confirmed_ns if is_deferred else fault.from_ns
+            already_active = [earlier for earlier in disruptive[:index] if earlier.until_ns > start_ns]
+            yield _Outage(fault, start_ns, fault.confirmed_ns, already_active, later=disruptive[index + 1 :])
+
+
+def _groups(operations: Sequence[Operation], statuses: Sequence[Status], first_fault_ns: int) -> Iterator[_Group]:
     polls = sorted(filter(_is_well_formed, statuses), key=lambda status: status["time"])
-    writes = [operation for operation in operations if is_write(operation)]
-    writes_of = {"": writes} | operations_by_group(writes, polls)  # the group "" is an unsharded cluster
-    _, *supporting = _tiers(polls)
-    rows: list[dict[str, Any]] = []
-    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():
-        if name in writes_of:
-            leaders = ReplicationGroup(timelines_from_statuses(group_polls), name, faults[0].from_ns)
-            replicas, *_ = _tiers(group_polls)
-            last_poll_ns = group_polls[-1]["time"] if group_polls else 0
-            group = _Group(leaders, [replicas, *supporting], last_poll_ns, writes_of[name])
-            rows += _failovers(group, outages, load_pauses)
-    order = [fault.id for fault in outages]
-    return sorted(rows, key=lambda row: order.index(row["fault"]))
+    writes = [op for op in operations if is_write(op)]
+    writes_by_group = {_UNSHARDED: writes} | operations_by_group(writes, polls)
+    supporting_tiers = _supporting_tiers(polls)
+    for name, group_polls in (polls_by_group(polls) or {_UNSHARDED: polls}).items():
+        if name in writes_by_group:
+            leaders = ReplicationGroup(timelines_from_statuses(group_polls), name, first_fault_ns)
+            yield _Group(leaders, group_polls, writes_by_group[name], supporting_tiers)
 
 
-@dataclass(frozen=True)
 class _Group:
-    """What is known of one replication group. `tiers` are its replicas, followed by the supporting tiers."""
+    """The leaders, nodes and writes of one replication group."""
 
-    leaders: ReplicationGroup
-    tiers: Sequence[Set[str]]
-    last_poll_ns: int
-    writes: Sequence[Operation]
+    def __init__(
+        self,
+        leaders: ReplicationGroup,
+        polls: Sequence[Status],
+        writes: Sequence[Operation],
+        supporting_tiers: Sequence[Set[str]],
+    ) -> None:
+        self._leaders = leaders
+        self._is_shard = leaders.name != _UNSHARDED
+        self._replicas = {poll["node"] for poll in polls if poll.get("tier", "") == ""}
+        self._supporting_tiers = supporting_tiers
+        self._all_tiers = [self._replicas, *supporting_tiers]
+        self._last_poll_ns: int = polls[-1]["time"] if polls else 0
+        self._writes = writes
+        self._served_writes = sorted(filter(is_served, writes), key=attrgetter("done_ns"))
+        self._last_write_ns = max((write.invoke.time for write in writes), default=0)
 
+    def measure_failover(self, outage: _Outage, load_pauses: Sequence[Period]) -> dict[str, Any] | None:
+        """Returns None if the outage caused no failover, or if clients were not sending the writes to measure it."""
+        if self._last_write_ns <= outage.confirmed_ns:
+            return None
+        leader = self._leaders.leader_at(outage.start_ns)
+        if leader is None or not self._loses_quorum(leader.node, outage):
+            return None
+        election = self._next_election(leader, outage.start_ns)
+        if not self._can_elect(outage, election) or self._stays_leader(leader.node, outage, election):
+            return None
 
-def _failovers(
-    group: _Group, outages: Sequence[FaultInterval], load_pauses: Sequence[Period]
-) -> Iterator[dict[str, Any]]:
-    """Yields a row for each outage that caused a measurable failover in a group."""
-    served = sorted(filter(is_served, group.writes), key=attrgetter("done_ns"))
-    last_write_ns = max((write.invoke.time for write in group.writes), default=0)
-    for index, fault in enumerate(outages):
-        if fault.confirmed_ns is None or last_write_ns <= fault.confirmed_ns:
-            continue
-        start_ns = fault.confirmed_ns if any(map(fault.details.get, DEFERRED)) else fault.from_ns
-        leader = group.leaders.leader_at(start_ns)
-        active = [other for other in outages[:index] if other.until_ns > start_ns]
-        if leader is None or not _removes_leader(fault, active, leader.node, group.tiers):
-            continue
-        election, later = _next_election(group.leaders, leader, start_ns), outages[index + 1 :]
-        if not _can_elect(group, fault, active, election) or _outlasts(group, leader.node, fault, later, election):
-            continue
-        end_ns = None
+        end_ns = None  # the failover may never complete
         if election is not None:
-            end_ns = _first_write_ns(served, fault.confirmed_ns, election.after_ns, leader.node)
-        if any_overlaps(load_pauses, start_ns, inf if end_ns is None else end_ns):
-            continue
-        if not _was_idle(group, election, end_ns):
-            yield _row(group.leaders.name, fault, leader.node, start_ns, end_ns, later)
+            end_ns = self._first_write_ns(outage, election, leader.node)
+            if self._is_shard and not was_in_demand(self._writes, election.seen_ns, end_ns or self._last_poll_ns):
+                return None  # clients were busy with other groups
+        if any_overlaps(load_pauses, outage.start_ns, inf if end_ns is None else end_ns):
+            return None
+        return _row(self._leaders.name, outage, leader.node, end_ns)
+
+    def _loses_quorum(self, leader: str, outage: _Outage) -> bool:
+        if any(fault.effects & OPAQUE for fault in outage.all_active):
+            return False
+        had_quorum = _has_quorum(leader, self._all_tiers, outage.already_active)
+        return had_quorum and not _has_quorum(leader, self._all_tiers, outage.all_active)
+
+    def _next_election(self, old: NodeState, start_ns: int) -> Election | None:
+        """Returns when another node first replaced the `old` leader. A system without terms always reports term 0."""
+        for new in self._leaders.leading_after(start_ns - 1):
+            if new.node != old.node and new.term >= old.term:
+                states = self._leaders.timelines[new.node].states
+                in_old_term_ns = [state.time for state in states if state.time < new.time and state.term <= old.term]
+                return Election(max([start_ns, *in_old_term_ns]), new.time)
+        return None
+
+    def _can_elect(self, outage: _Outage, election: Election | None) -> bool:
+        """Returns True if some replica has a quorum during the outage.
+
+        With tiers or shards, nodes outside the group may choose the leader, and the replicas then need no majority of
+        their own. We assume that this is so if a new leader appears during the outage."""
+        may_be_chosen_outside = self._is_shard or bool(self._supporting_tiers)
+        has_new_leader = election is not None and election.seen_ns <= outage.fault.until_ns
+        tiers = self._supporting_tiers if may_be_chosen_outside and has_new_leader else self._all_tiers
+        return any(_has_quorum(replica, tiers, outage.all_active) for replica in self._replicas)
+
+    def _stays_leader(self, leader: str, outage: _Outage, election: Election | None) -> bool:
+        """Returns True if the leader was not replaced during the outage, and still led after it."""
+        healed_ns = outage.fault.until_ns
+        next_outages_ns = [fault.from_ns for fault in outage.later if fault.from_ns > healed_ns]
+        # Look at who leads soon after the healing, but no later than the last poll or the start of the next outage.
+        settled_ns = min(healed_ns + MAX_POLL_AGE_NS, self._last_poll_ns, *next_outages_ns)
+        if election is not None and election.seen_ns <= settled_ns:
+            return False
+        next_leader = self._leaders.leader_at(settled_ns) or next(self._leaders.leading_after(settled_ns), None)
+        return next_leader is not None and next_leader.node == leader
+
+    def _first_write_ns(self, outage: _Outage, election: Election, old_leader: str) -> int | None:
+        """Returns when the first write succeeded after the election. An isolated old leader's writes do not count."""
+        first = bisect_left(self._served_writes, election.after_ns, key=attrgetter("done_ns"))
+        for write in islice(self._served_writes, first, None):
+            if write.invoke.time > outage.confirmed_ns and write.node != old_leader:
+                return write.done_ns
+        return None
 
 
-def _can_elect(group: _Group, fault: FaultInterval, active: Sequence[FaultInterval], election: Election | None) -> bool:
-    """Returns True if some replica keeps the majorities that a leader needs during a fault."""
-    replicas, *supporting = group.tiers
-    was_elected = election is not None and election.seen_ns <= fault.until_ns
-    is_tiered_or_sharded = bool(supporting or group.leaders.name)
-    required_tiers = supporting if was_elected and is_tiered_or_sharded else group.tiers  # see "Tiers and groups"
-    return bool(_with_quorum(replicas, required_tiers, [*active, fault]))
-
-
-def _outlasts(
-    group: _Group, leader: str, fault: FaultInterval, later: Sequence[FaultInterval], election: Election | None
-) -> bool:
-    """Returns True if the leader was not replaced during a fault, and still led after it."""
-    next_outages_ns = [other.from_ns for other in later if other.from_ns > fault.until_ns]
-    # Look at who leads soon after the healing, but no later than the last poll or the start of the next outage.
-    settled_ns = min(fault.until_ns + MAX_POLL_AGE_NS, group.last_poll_ns, *next_outages_ns)
-    was_replaced = election is not None and election.seen_ns <= settled_ns
-    return not was_replaced and _next_leader(group.leaders, settled_ns) == leader
-
-
-def _was_idle(group: _Group, election: Election | None, end_ns: int | None) -> bool:
-    """Returns True if clients were busy with other groups, so that the first write says nothing about this one."""
-    if not group.leaders.name or election is None:
-        return False
-    return not was_in_demand(group.writes, election.seen_ns, end_ns or group.last_poll_ns)
-
-
-def _row(
-    group: str, fault: FaultInterval, leader: str, start_ns: int, end_ns: int | None, later: Sequence[FaultInterval]
-) -> dict[str, Any]:
+def _row(group: str, outage: _Outage, leader: str, end_ns: int | None) -> dict[str, Any]:
     row: dict[str, Any] = {
-        "fault": fault.id,
-        "kind": fault.kind,
+        "fault": outage.fault.id,
+        "kind": outage.fault.kind,
         "leader": leader,
-        "began_s": round(start_ns / NS, 3),
-        "failover_ms": None if end_ns is None else round((end_ns - start_ns) / 1e6, 1),
-        "meanwhile": [other.id for other in later if end_ns is None or other.from_ns < end_ns],
+        "began_s": round(outage.start_ns / NS, 3),
+        "failover_ms": None if end_ns is None else round((end_ns - outage.start_ns) / 1e6, 1),
+        "meanwhile": [fault.id for fault in outage.later if end_ns is None or fault.from_ns < end_ns],
     }
-    if group:
+    if group != _UNSHARDED:
         row["group"] = group
     return row
 
@@ -172,56 +211,25 @@ def _is_well_formed(status: Status) -> bool:
     )
 
 
-def _tiers(polls: Sequence[Status]) -> list[set[str]]:
-    """Returns the replicas, followed by the nodes of each supporting tier."""
-    tiers: dict[str, set[str]] = {"": set()}  # the polls of replicas name no tier
+def _supporting_tiers(polls: Sequence[Status]) -> list[set[str]]:
+    tiers: dict[str, set[str]] = {}
     for poll in polls:
-        tiers.setdefault(str(poll.get("tier", "")), set()).add(poll["node"])
+        if tier := str(poll.get("tier", "")):
+            tiers.setdefault(tier, set()).add(poll["node"])
     return list(tiers.values())
 
 
-def _next_leader(group: ReplicationGroup, time_ns: int) -> str | None:
-    """Returns the node that is the leader at this time, or else the first one afterwards."""
-    leader = group.leader_at(time_ns) or next(group.leading_after(time_ns), None)
-    return None if leader is None else leader.node
+def _has_quorum(node: str, tiers: Sequence[Set[str]], faults: Sequence[FaultInterval]) -> bool:
+    """Returns True if a node is running and can exchange messages with a majority of every tier, counting itself."""
+    stopped = {target for fault in faults for target in _stopped_nodes(fault)}
+    cut = {link for fault in faults for link in _cut_links(fault)}
+    return node not in stopped and all(reaches_majority(node, tier, cut, stopped) for tier in tiers)
 
 
-def _next_election(group: ReplicationGroup, old: NodeState, start_ns: int) -> Election | None:
-    """Returns when another node first replaced the `old` leader. A system without terms always reports term 0."""
-    for new in group.leading_after(start_ns - 1):
-        if new.node != old.node and new.term >= old.term:
-            states = group.timelines[new.node].states
-            seen_in_old_term_ns = [each.time for each in states if each.time < new.time and each.term <= old.term]
-            return Election(max([start_ns, *seen_in_old_term_ns]), new.time)
-    return None
-
-
-def _first_write_ns(served: Sequence[Operation], sent_after_ns: int, done_after_ns: int, old_leader: str) -> int | None:
-    """Returns the first completion of a write through another node, among those invoked and done after these times."""
-    writes = islice(served, bisect_left(served, done_after_ns, key=attrgetter("done_ns")), None)
-    return next((op.done_ns for op in writes if op.invoke.time > sent_after_ns and op.node != old_leader), None)
-
-
-def _removes_leader(
-    fault: FaultInterval, active: Sequence[FaultInterval], leader: str, tiers: Sequence[Set[str]]
-) -> bool:
-    if any(other.effects & OPAQUE for other in (*active, fault)):
-        return False
-    had_quorum = leader in _with_quorum({leader}, tiers, active)
-    return had_quorum and leader not in _with_quorum({leader}, tiers, [*active, fault])
-
-
-def _with_quorum(nodes: Set[str], tiers: Sequence[Set[str]], faults: Sequence[FaultInterval]) -> set[str]:
-    """Returns the running nodes that can exchange messages with a majority of every tier, counting themselves."""
-    stopped = {node for fault in faults for node in _stopped(fault)}
-    cut = {link for fault in faults for link in _cut(fault)}
-    return {node for node in nodes - stopped if all(reaches_majority(node, tier, cut, stopped) for tier in tiers)}
-
-
-def _stopped(fault: FaultInterval) -> list[str]:
+def _stopped_nodes(fault: FaultInterval) -> list[str]:
     return fault.names("targets") if fault.effects & STOPPING else []
 
 
-def _cut(fault: FaultInterval) -> list[str]:
+def _cut_links(fault: FaultInterval) -> list[str]:
     """Returns the links over which nothing passes. A clogged link holds all messages until the fault ends."""
     return fault.names("links" if fault.details.get("clogged") else "cut")

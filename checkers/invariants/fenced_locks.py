@@ -16,8 +16,8 @@ greater token was issued, nor a `use` after a greater token was used.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections import Counter, defaultdict
-from collections.abc import Iterable, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
@@ -25,7 +25,8 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import PENDING, Operation
-from raftstorm.checkers.invariants.findings import Description, Findings
+from raftstorm.checkers.invariants.findings import Findings
+from raftstorm.checkers.invariants.range_queries import PrefixMax
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -55,7 +56,8 @@ class FencedLocks:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings = Findings()
-        acquired, overlaps = 0, list[int]()
+        acquired = 0
+        overlaps: list[int] = []
         crashes = _crash_indexes(recording.history.operations) if self.released_on_crash else {}
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
@@ -97,103 +99,101 @@ class _Lock:
             if last_to_end is not None and hold.acquire.returned < last_to_end.until:
                 overlaps.append(_overlap_ns(last_to_end, hold))
                 if not lease:
-                    self._two_holders(last_to_end, hold)
+                    self._report_two_holders(last_to_end, hold)
             if last_to_end is None or hold.until > last_to_end.until:
                 last_to_end = hold
             if not lease and hold.end is not None and hold.end.outcome is EventType.FAIL:
                 self._report_not_held(hold, hold.end)
         return overlaps
 
-    def _holds(self) -> list[Hold]:
-        ends: dict[object, list[Operation]] = defaultdict(list)
+    def _holds(self) -> Iterator[Hold]:
+        """Pairs each acquire with the next release that belongs to it."""
+        releases_by_id: dict[object, list[Operation]] = defaultdict(list)
         for op in self._releases:
             if op.outcome is not EventType.FAIL or _has_error(op, "not-held"):
-                ends[_hold_id(op)].append(op)
-        holds = [_hold(acquire, ends.get(_hold_id(acquire), ())) for acquire in self.acquires]
-        return [
-            hold._replace(until=min(hold.until, self._crashes.get(hold.acquire.process, PENDING))) for hold in holds
-        ]
+                releases_by_id[_hold_id(op)].append(op)
+        for acquire in self.acquires:
+            crashed_at = self._crashes.get(acquire.process, PENDING)
+            releases = releases_by_id.get(_hold_id(acquire), [])
+            position = bisect_left(releases, acquire.invoked, key=lambda op: op.invoked)
+            if position < len(releases):
+                yield Hold(acquire, min(releases[position].invoked, crashed_at), releases[position])
+            else:
+                yield Hold(acquire, crashed_at, None)
 
-    def _two_holders(self, one: Hold, other: Hold) -> None:
+    def _report_two_holders(self, one: Hold, other: Hold) -> None:
         first, second = one.acquire, other.acquire
 
         until = f"until its release {at(one.end.invoke.time)}" if one.end is not None else "and never released it"
         text = (
-            f"process {first.process} held the lock{_with(first)} from {seconds(first.done_ns)} {until}, "
-            f"and process {second.process} acquired it{_with(second)} {at(second.done_ns)}"
+            f"process {first.process} held the lock{_with_token(first)} from {seconds(first.done_ns)} {until}, "
+            f"and process {second.process} acquired it{_with_token(second)} {at(second.done_ns)}"
         )
         self._findings.report("two-holders", text, first, second, key=self.key)
 
     def _report_not_held(self, hold: Hold, release: Operation) -> None:
         text = (
-            f"process {hold.acquire.process} acquired the lock{_with(hold.acquire)} "
+            f"process {hold.acquire.process} acquired the lock{_with_token(hold.acquire)} "
             f"{at(hold.acquire.done_ns)}, no other process released it, but its release was rejected "
             f"{at(release.done_ns)}: not held"
         )
         self._findings.report("holder-told-not-held", text, hold.acquire, release, key=self.key)
 
     def check_tokens(self) -> None:
-        self._check_issued()
         released = [op for op in self._releases if op.outcome is EventType.OK]
-        self._check_stale(released, self.acquires, "was issued")
-        self._check_stale(self._uses, self._uses, "was accepted")
+        self._check_unique_tokens()
+        for op, newer in _stale_tokens(self.acquires, compared_with=self.acquires):
+            self._report_tokens("token-went-back", newer, op, f"received the token {op.value} after that")
+        for op, newer in _stale_tokens(released, compared_with=self.acquires):
+            self._report_tokens(
+                "stale-token-accepted", newer, op, f"had its release with the token {op.value} accepted"
+            )
+        for op, newer in _stale_tokens(self._uses, compared_with=self._uses):
+            self._report_tokens("stale-token-accepted", newer, op, f"had its use with the token {op.value} accepted")
         self._check_released(released)
 
-    def _check_issued(self) -> None:
+    def _check_unique_tokens(self) -> None:
         first_by_token: dict[object, Operation] = {}
         for op in self.acquires:
-            other = first_by_token.setdefault(op.value, op) if op.value is not None else op
-            if other is not op:
-                self._report_tokens("token-used-twice", other, op, f"received the token {value(op.value)} too")
-        for op, greatest in _greatest_before(self.acquires, self.acquires):
-            if greatest.value > op.value:
-                self._report_tokens("token-went-back", greatest, op, f"received the token {op.value} after that")
-
-    def _check_stale(self, accepted: Sequence[Operation], newer: Sequence[Operation], how: str) -> None:
-        """Reports the `accepted` operations that began after one of `newer` had completed with a greater token."""
-        for op, greatest in _greatest_before(accepted, newer):
-            if greatest.value > op.value:
-                what = "release" if op.f == "release" else "use"
-                self._report_tokens(
-                    "stale-token-accepted", greatest, op, f"had its {what} with the token {op.value} accepted", how
-                )
+            if first := first_by_token.get(op.value):
+                self._report_tokens("token-used-twice", first, op, f"received the token {value(op.value)} too")
+            elif op.value is not None:
+                first_by_token[op.value] = op
 
     def _check_released(self, released: Sequence[Operation]) -> None:
         """Checks that each accepted release has an acquire of its own, which was invoked before it returned."""
         acquires: dict[object, list[Operation]] = defaultdict(list)
         for op in self.acquires:
             acquires[_hold_id(op)].append(op)
-        release_counts: Counter[object] = Counter()
-        last_release: dict[object, Operation] = {}
+        releases: dict[object, list[Operation]] = defaultdict(list)
         for op in sorted(released, key=lambda op: op.returned):
             hold_id = _hold_id(op)
             acquire_count = bisect_left(acquires[hold_id], op.returned, key=lambda acquire: acquire.invoked)
-            is_matched = release_counts[hold_id] < acquire_count or (acquire_count == 0 and self._may_hold(op))
-            if not is_matched:
-                self._report_bad_release(op, last_release.get(hold_id))
-            release_counts[hold_id] += 1
-            last_release[hold_id] = op
+            is_excused = acquire_count == 0 and self._follows_unknown_acquire(op)
+            if len(releases[hold_id]) >= acquire_count and not is_excused:
+                self._report_bad_release(op, releases[hold_id])
+            releases[hold_id].append(op)
 
-    def _may_hold(self, release: Operation) -> bool:
-        """Returns True if the release may belong to an indeterminate acquire."""
+    def _follows_unknown_acquire(self, release: Operation) -> bool:
         return bool(self._unknown_acquires) and self._unknown_acquires[0].invoked < release.returned
 
-    def _report_bad_release(self, op: Operation, before: Operation | None) -> None:
-        def describe() -> Description:
-            text = f"process {op.process}'s release{_with(op)} was accepted {at(op.done_ns)}, "
-            if before is None:
-                return f"{text}without a matching acquire", (op,)
-            return f"{text}and it had been released already {at(before.done_ns)}", (before, op)
+    def _report_bad_release(self, op: Operation, earlier_releases: Sequence[Operation]) -> None:
+        accepted = f"process {op.process}'s release{_with_token(op)} was accepted {at(op.done_ns)}"
+        if earlier_releases:
+            text = f"{accepted}, and it had been released already {at(earlier_releases[-1].done_ns)}"
+            self._findings.report("released-twice", text, earlier_releases[-1], op, key=self.key)
+        else:
+            text = f"{accepted}, without a matching acquire"
+            self._findings.report("released-without-holding", text, op, key=self.key)
 
-        self._findings.add("released-without-holding" if before is None else "released-twice", describe, key=self.key)
-
-    def _report_tokens(self, kind: str, one: Operation, other: Operation, what: str, how: str = "was issued") -> None:
+    def _report_tokens(self, kind: str, first: Operation, second: Operation, problem: str) -> None:
         """Reports, for example: the token 5 was issued to process 1 at 2 s, and process 2 received the token 5 too."""
+        verb = "issued" if first.f == "acquire" else "accepted"
         text = (
-            f"the token {value(one.value)} {how} to process {one.process} {at(one.done_ns)}, and process "
-            f"{other.process} {what} {at(other.done_ns)}"
+            f"the token {value(first.value)} was {verb} to process {first.process} {at(first.done_ns)}, and process "
+            f"{second.process} {problem} {at(second.done_ns)}"
         )
-        self._findings.report(kind, text, one, other, key=self.key, tokens=[one.value, other.value])
+        self._findings.report(kind, text, first, second, key=self.key, tokens=[first.value, second.value])
 
 
 def _crash_indexes(operations: Iterable[Operation]) -> dict[int, int]:
@@ -207,39 +207,28 @@ def _hold_id(op: Operation) -> object:
     return ("token", op.value) if op.value is not None else ("process", op.process)
 
 
-def _hold(acquire: Operation, ends: Sequence[Operation]) -> Hold:
-    """Matches an acquire with the next release. The releases must be in invocation order."""
-    position = bisect_left(ends, acquire.invoked, key=lambda op: op.invoked)
-    end = ends[position] if position < len(ends) else None
-    return Hold(acquire, PENDING if end is None else end.invoked, end)
-
-
 def _overlap_ns(one: Hold, other: Hold) -> int:
     """Returns how long two holds overlapped before the first release, or 0 if neither was released."""
     ends = [hold.end.invoke.time for hold in (one, other) if hold.end is not None]
     return max(0, min(ends) - other.acquire.done_ns) if ends else 0
 
 
-def _greatest_before(operations: Sequence[Operation], others: Sequence[Operation]) -> list[tuple[Operation, Operation]]:
-    """Pairs each operation with the one of `others` that has the greatest token among those completed before it."""
-    completed = sorted((op for op in others if type(op.value) is int), key=lambda op: op.returned)
-    found, position = [], 0
-    greatest: Operation | None = None
+def _stale_tokens(
+    operations: Sequence[Operation], compared_with: Sequence[Operation]
+) -> Iterator[tuple[Operation, Operation]]:
+    """Yields (op, newer) if `newer`, from `compared_with`, completed with a greater token before `op` began."""
+    with_tokens = [op for op in compared_with if type(op.value) is int]
+    greatest_token = PrefixMax(with_tokens, order_by=lambda op: op.returned, maximize=lambda op: op.value)
     for op in operations:
-        if type(op.value) is not int:
-            continue
-        while position < len(completed) and completed[position].returned < op.invoked:
-            if greatest is None or completed[position].value > greatest.value:
-                greatest = completed[position]
-            position += 1
-        if greatest is not None:
-            found.append((op, greatest))
-    return found
+        if type(op.value) is int:
+            newer = greatest_token.before(op.invoked)
+            if newer is not None and newer.value > op.value:
+                yield op, newer
 
 
 def _has_error(op: Operation, error: str) -> bool:
     return op.completion is not None and (op.completion.error or "").split(":")[0] == error
 
 
-def _with(op: Operation) -> str:
+def _with_token(op: Operation) -> str:
     return "" if op.value is None else f" with the token {value(op.value)}"

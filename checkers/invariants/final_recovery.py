@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from heapq import merge
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL
@@ -46,12 +46,16 @@ def check_final_recovery(
 
     `max_recovery_s` is the user's limit. The `crashed` nodes have been reported already, and are left out.
     """
-    healed = next((each for each in recording.history.nemesis if each.f == HEAL and each.type is EventType.OK), None)
-    if healed is None or (run.recovery is None and max_recovery_s is None):
+    nemesis = recording.history.nemesis
+    healed = next((event for event in nemesis if event.f == HEAL and event.type is EventType.OK), None)
+    if healed is None:
         return None
-    anomalies = [] if max_recovery_s is None else [*_after_healing(recording, healed, max_recovery_s)]
-    if run.recovery is not None and all(each.kind != NO_RECOVERY for each in anomalies):
-        anomalies += _unrecovered(recording, run, healed, crashed)
+    anomalies: list[Anomaly] = []
+    if max_recovery_s is not None:
+        anomalies += _check_user_limit(recording, healed, max_recovery_s)
+    is_cluster_reported = any(anomaly.kind == NO_RECOVERY for anomaly in anomalies)
+    if run.recovery is not None and not is_cluster_reported:
+        anomalies += _check_system_limit(recording, run, healed, crashed)
     if not anomalies:
         return None
     if run.overloaded:
@@ -96,35 +100,38 @@ def describe_silence(node: str, silence: Silence, polls: Polls) -> str:
     if silence.errors:
         evidence.append(f"{plural(silence.errors.total(), 'request')} failed ({silence.errors.most_common(1)[0][0]})")
     if node == CLUSTER and polls:
-        evidence.append(f"at the end {_states(polls)}")
+        evidence.append(f"at the end {_describe_roles(polls)}")
     elif (last := _last_polls(polls).get(node)) is not None:
         answers = f"its status() still answered ({last.get('role')})"
         evidence.append(answers if is_up(last) else "its status() did not answer")
     return f"{text}: {', and '.join(evidence)}" if evidence else text
 
 
-def _unrecovered(recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]) -> list[Anomaly]:
+def _check_system_limit(
+    recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
+) -> list[Anomaly]:
     """Applies the system's own limit. Returns the failure of the whole cluster, or else those of single nodes."""
     assert run.recovery is not None
-    limit_s, polls = run.recovery.limit_s, recording.statuses
-    last_disturbance = next((each for each in reversed(recording.history.nemesis) if each.f == FINAL_RESTART), healed)
+    limit_s = run.recovery.limit_s
+    restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
+    last_disturbance = restarts[-1] if restarts else healed
     ended_before_hook = run.recovery.assisted and (run.final_reads_ns or 0) < last_disturbance.time
     if ended_before_hook:
         return []
     silences = track_silences(recording, run)
     # Only requests after the healing have a timeout long enough to tell a stuck node from a slow one.
-    silent = {
-        node: silence
+    silence_anomalies = {
+        node: _silence_anomaly(node, silence, recording.statuses, limit_s)
         for node, silence in silences.current().items()
         if silence.length_s >= limit_s and silence.until_ns > healed.time
     }
-    leaderless = list(_leaderless(recording, last_disturbance, limit_s, slack_s=POLL_GAP_S))
-    has_cluster_recovered = not leaderless and CLUSTER not in silent
+    leaderless = list(_find_leaderless_groups(recording, last_disturbance, limit_s, slack_s=POLL_GAP_S))
+    has_cluster_recovered = not leaderless and CLUSTER not in silence_anomalies
     if has_cluster_recovered:
-        return [_silence_anomaly(node, silent[node], polls, limit_s) for node in sorted(silent) if node not in crashed]
+        return [silence_anomalies[node] for node in sorted(silence_anomalies) if node not in crashed]
     if crashed or CLUSTER in silences.excused():  # a reported crash, or lost data, explains the cluster's failure
         return []
-    return leaderless or [_silence_anomaly(CLUSTER, silent[CLUSTER], polls, limit_s)]
+    return leaderless or [silence_anomalies[CLUSTER]]
 
 
 def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
@@ -135,14 +142,14 @@ def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) 
     return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
 
 
-def _after_healing(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
+def _check_user_limit(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
     """Applies the user's limit to the polls between the healing and the final restart."""
     nemesis = recording.history.nemesis
     end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
-    yield from _leaderless(recording, healed, limit_s, end_ns)
+    yield from _find_leaderless_groups(recording, healed, limit_s, end_ns)
     polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
     groups = polled_groups(polls, nemesis)
-    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():  # "" is an unsharded cluster
+    for name, group_polls in _split_by_group(polls).items():
         after = [poll for poll in group_polls if poll["time"] > healed.time]
         leaders = _lasting_leaders(after, min(limit_s, SEVERAL_LEADERS_S))
         if len(groups[name].usual_leaders) == 1 and len(leaders) > 1:
@@ -154,7 +161,7 @@ def _after_healing(recording: Recording, healed: Event, limit_s: float) -> Itera
             yield Anomaly(kind="several-leaders", text=text)
 
 
-def _leaderless(
+def _find_leaderless_groups(
     recording: Recording, after: Event, limit_s: float, end_ns: float = inf, slack_s: float = 0
 ) -> Iterator[Anomaly]:
     """Yields an anomaly for each group in which no node led or served for `limit_s` after an event.
@@ -163,30 +170,57 @@ def _leaderless(
     if after.type is not EventType.OK:
         return
     polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
-    for name, group_polls in (polls_by_group(polls) or {"": polls}).items():
-        serving_ns = [poll["time"] for poll in group_polls if poll.get("role") in SERVING_ROLES]
-        has_served_before = bool(serving_ns) and serving_ns[0] <= after.time
-        recovered_ns = next((time for time in serving_ns if time > after.time), inf)
-        outage_polls = [poll for poll in group_polls if after.time < poll["time"] < recovered_ns]
-        if not has_served_before or not outage_polls:
-            continue
-        until_ns = outage_polls[-1]["time"]
-        waited_s = (until_ns - after.time) / NS
-        if waited_s + (slack_s if recovered_ns == inf else 0) <= limit_s:
+    for name, group_polls in _split_by_group(polls).items():
+        outage = _outage_after(after, group_polls)
+        if outage is None or not outage.exceeds(limit_s, slack_s):
             continue
         operations = recording.history.operations
         if name:
             operations = operations_by_group(operations, polls).get(name, ())
-        if not _has_quorum(operations, after.time, min(recovered_ns, end_ns)):
-            occasion = "all faults were healed" if after.f == HEAL else "the final restart"
-            text = (
-                f"no node{_in_group(name)} led or served in the {max(waited_s, limit_s):.0f} s after {occasion} at "
-                f"{after.time / NS:.1f} s: {_states(outage_polls)}; the limit is {limit_s:g} s"
-            )
-            yield Anomaly(kind=NO_RECOVERY, text=text, details={"time": after.time, "until": until_ns})
+        if not _requests_prove_quorum(operations, after.time, min(outage.recovered_ns, end_ns)):
+            yield outage.to_anomaly(name, limit_s)
 
 
-def _has_quorum(operations: Sequence[Operation], begin_ns: int, end_ns: float) -> bool:
+class _Outage(NamedTuple):
+    """The polls from the healing or the final restart until a node of the group first led or served."""
+
+    start: Event
+    polls: Polls
+    recovered_ns: float
+    """Infinite if the group never recovered."""
+
+    @property
+    def length_s(self) -> float:
+        return float(self.polls[-1]["time"] - self.start.time) / NS
+
+    def exceeds(self, limit_s: float, slack_s: float) -> bool:
+        if self.recovered_ns == inf:
+            return self.length_s + slack_s > limit_s
+        return self.length_s > limit_s
+
+    def to_anomaly(self, group: str, limit_s: float) -> Anomaly:
+        occasion = "all faults were healed" if self.start.f == HEAL else "the final restart"
+        text = (
+            f"no node{_in_group(group)} led or served in the {max(self.length_s, limit_s):.0f} s after {occasion} at "
+            f"{self.start.time / NS:.1f} s: {_describe_roles(self.polls)}; the limit is {limit_s:g} s"
+        )
+        return Anomaly(kind=NO_RECOVERY, text=text, details={"time": self.start.time, "until": self.polls[-1]["time"]})
+
+
+def _outage_after(start: Event, polls: Polls) -> _Outage | None:
+    serving_ns = [poll["time"] for poll in polls if poll.get("role") in SERVING_ROLES]
+    has_served_before = bool(serving_ns) and serving_ns[0] <= start.time
+    recovered_ns = next((time for time in serving_ns if time > start.time), inf)
+    outage_polls = [poll for poll in polls if start.time < poll["time"] < recovered_ns]
+    return _Outage(start, outage_polls, recovered_ns) if has_served_before and outage_polls else None
+
+
+def _split_by_group(polls: Polls) -> Mapping[str, Polls]:
+    """Returns the polls of each replication group. An unsharded cluster is one group with an empty name."""
+    return polls_by_group(polls) or {"": polls}
+
+
+def _requests_prove_quorum(operations: Sequence[Operation], begin_ns: int, end_ns: float) -> bool:
     """Returns whether a request in this period shows that the cluster worked, whatever its nodes reported."""
     served = (op for op in operations if begin_ns < op.invoke.time and op.done_ns < end_ns and is_served(op))
     return any(is_write(op) or op.invoke.read in (None, "linearizable") for op in served)
@@ -196,7 +230,7 @@ def _in_group(name: str) -> str:
     return f" in group {name}" if name else ""
 
 
-def _states(polls: Polls) -> str:
+def _describe_roles(polls: Polls) -> str:
     roles = {node: poll.get("role") for node, poll in sorted(_last_polls(polls).items())}
     return join_and([f"{node} was {role}" if role else f"{node} did not answer" for node, role in roles.items()])
 

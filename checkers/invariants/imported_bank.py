@@ -82,36 +82,36 @@ class _BankCheck:
 
     def __init__(self, rules: BankFromFile, key: str | None, findings: Findings, tally: Counter[str]) -> None:
         self._rules, self._key, self._findings, self._tally = rules, key, findings, tally
-        self._total: int | None = rules.initial if is_integer(rules.initial) else None
-        self._total_shown_by: list[Operation] = []
-        """The read that showed the total, if it is not given."""
-        self._initial = None if self._total is not None else _balances(rules.initial)
-        self._initial_shown_by: list[Operation] = []
-        """The read that showed the initial balances, if they are not given."""
+        # The initial balances and the total are None until they are given or read.
+        self._initial = _balances(rules.initial)
+        self._total: int | None = None
         if self._initial is not None:
             self._total = sum(self._initial.values())
+        elif is_integer(rules.initial):
+            self._total = rules.initial
+        self._initial_shown_by: Operation | None = None
+        self._total_shown_by: Operation | None = None
 
     def check(self, operations: Sequence[Operation], budget: Budget) -> None:
-        transfers = [op for op in operations if op.f == "transfer" and _is_transfer(op)]
-        begun = [op for op in transfers if op.outcome is not EventType.FAIL]
-        reads = [op for op in operations if op.f == "read" and op.outcome is EventType.OK and _is_read(op)]
-        reads.sort(key=lambda op: op.returned)
-        self._tally["transfers"] += sum(op.outcome is EventType.OK for op in begun)
+        transfers = _validated_transfers(operations)
+        reads = _validated_reads(operations)
+        _reject_unlisted_accounts(reads, transfers)
+        self._tally["transfers"] += sum(op.outcome is EventType.OK for op in transfers)
         self._tally["reads"] += len(reads)
         if len(reads) == 1 and self._total is None:
             self._tally["read_only_once"] += 1
-        _reject_unlisted_accounts(reads, begun)
-        invocations = [op.invoked for op in begun]
+
+        invocations = [op.invoked for op in transfers]
         for number, read in enumerate(reads):
             if number % 256 == 0:
                 budget.spend()
             balances = _balances(read.value)
             if balances is None:
-                self._add("not-balances", read, "not a number for every account")
+                self._report("not-balances", read, "not a number for every account")
             elif self._check_read(read, balances):
-                count = bisect(invocations, read.returned)  # the transfers that had begun when the read returned
+                count = bisect(invocations, read.returned)  # the transfers that were invoked before the read returned
                 if count <= MAX_TRANSFERS:
-                    self._explain(read, balances, begun[:count])
+                    self._explain(read, balances, transfers[:count])
                 else:
                     self._count_undecided()
 
@@ -124,82 +124,92 @@ class _BankCheck:
         """Returns True if a read's total and signs are right, and otherwise reports it."""
         total = sum(balances.values())
         if self._total is None:
-            self._total, self._total_shown_by = total, [read]
+            self._total, self._total_shown_by = total, read
         if total != self._total:
-            self._add("wrong-total", read, f"{total:,} in total instead of {self._total:,}", self._total_shown_by)
+            self._report("wrong-total", read, f"{total:,} in total instead of {self._total:,}", self._total_shown_by)
             return False
         below = [account for account, balance in balances.items() if balance < 0]
         if below and not self._rules.negative_allowed:
-            self._add("negative-balance", read, f"below zero: {listing(below)}")
+            self._report("negative-balance", read, f"below zero: {listing(below)}")
             return False
         return True
 
-    def _explain(self, read: Operation, balances: Balances, begun: Sequence[Operation]) -> None:
-        """Checks that some subset of the `begun` transfers produces the balances."""
-        if self._initial is None and not begun:  # a read before the first transfer shows the initial balances
-            self._initial, self._initial_shown_by = balances, [read]
+    def _explain(self, read: Operation, balances: Balances, transfers: Sequence[Operation]) -> None:
+        """Checks that some subset of the transfers produces the balances."""
+        if self._initial is None and not transfers:  # a read before the first transfer shows the initial balances
+            self._initial, self._initial_shown_by = balances, read
         if self._initial is None:
             return
-        explained = _explained(self._initial, balances, begun)
-        if explained is None:
+        try:
+            explained = _can_produce(self._initial, balances, transfers)
+        except Undecided:
             self._count_undecided()
-        elif explained:
+            return
+        if explained:
             self._tally["snapshots_explained"] += 1
         else:
-            problem = (
-                f"no subset of the {len(begun):,} transfers invoked by then produces that from {value(self._initial)}"
-            )
-            self._add("no-snapshot", read, problem, self._initial_shown_by, begun if len(begun) < MAX_LISTED else ())
+            initial = value(self._initial)
+            problem = f"no subset of the {len(transfers):,} transfers invoked by then produces that from {initial}"
+            self._report("no-snapshot", read, problem, self._initial_shown_by, transfers)
 
-    def _add(
+    def _report(
         self,
         kind: str,
         read: Operation,
         problem: str,
-        shown_by: Sequence[Operation] = (),
+        shown_by: Operation | None = None,
         transfers: Sequence[Operation] = (),
     ) -> None:
-        """Reports a read. `shown_by` has the earlier read, if any, that showed the value with which `problem` ends."""
+        """Reports, for example: process 1 read ...: 90 in total instead of 100, which process 2 had read at 1 s."""
         text = f"process {read.process} read {value(read.value)} {at(read.done_ns)}: {problem}"
-        shown = [f", which process {op.process} had read {at(op.done_ns)}" for op in shown_by]
-        self._findings.report(kind, "".join([text, *shown]), *shown_by, *transfers, read, key=self._key)
+        operations = [read]
+        if shown_by is not None:
+            text += f", which process {shown_by.process} had read {at(shown_by.done_ns)}"
+            operations.append(shown_by)
+        if len(transfers) < MAX_LISTED:
+            operations += transfers
+        self._findings.report(kind, text, *operations, key=self._key)
 
 
-def _explained(initial: Balances, balances: Balances, begun: Sequence[Operation]) -> bool | None:
-    """Returns whether some subset of the transfers produces the balances, or None if the search gave up."""
-    changes = [change for op in begun if (change := change_of(op)) is not None]
-    moved = {each: balances.get(each, 0) - initial.get(each, 0) for each in [*initial, *balances]}
-    try:
-        return find_subset({account: rest for account, rest in moved.items() if rest}, changes, MAX_STEPS) is not None
-    except Undecided:
-        return None
+def _can_produce(initial: Balances, balances: Balances, transfers: Sequence[Operation]) -> bool:
+    """Returns whether some subset of the transfers produces the balances. Raises Undecided if the search gives up."""
+    changes = [change for op in transfers if (change := change_of(op)) is not None]
+    moved = {account: balances.get(account, 0) - initial.get(account, 0) for account in initial | balances}
+    return find_subset({account: amount for account, amount in moved.items() if amount}, changes, MAX_STEPS) is not None
 
 
-def _is_transfer(op: Operation) -> bool:
-    """Returns True for a well-formed transfer, and raises ModelMismatch for any other."""
-    what = op.invoke.value
-    if isinstance(what, dict) and {"from", "to", "amount"} <= what.keys() and is_integer(what["amount"]):
-        return True
-    raise ModelMismatch(op.invoked, 'a transfer is {"from": account, "to": account, "amount": integer}')
+def _validated_transfers(operations: Sequence[Operation]) -> list[Operation]:
+    """Returns the transfers that may have taken effect. Raises ModelMismatch if any transfer is malformed."""
+    transfers = [op for op in operations if op.f == "transfer"]
+    for op in transfers:
+        request = op.invoke.value
+        has_fields = isinstance(request, dict) and {"from", "to", "amount"} <= request.keys()
+        if not has_fields or not is_integer(request["amount"]):
+            raise ModelMismatch(op.invoked, 'a transfer is {"from": account, "to": account, "amount": integer}')
+    return [op for op in transfers if op.outcome is not EventType.FAIL]
+
+
+def _validated_reads(operations: Sequence[Operation]) -> list[Operation]:
+    """Returns the successful reads in order of completion. Raises ModelMismatch if any is malformed."""
+    reads = [op for op in operations if op.f == "read" and op.outcome is EventType.OK]
+    for op in reads:
+        accounts = _by_account(op.value)
+        if not isinstance(accounts, dict) or any(type(balance) is float for balance in accounts.values()):
+            raise ModelMismatch(op.invoked, "a read of a bank must return an integer balance for each account")
+    return sorted(reads, key=lambda op: op.returned)
 
 
 def _reject_unlisted_accounts(reads: Sequence[Operation], transfers: Sequence[Operation]) -> None:
     """Raises ModelMismatch if reads list balances by position, and a transfer's account is not a position."""
     size = max((len(op.value) for op in reads if not isinstance(op.value, dict)), default=0)
-    positions = {*map(str, range(size))}
+    if size == 0:
+        return
+    positions = {str(position) for position in range(size)}
     for op in transfers:
-        if positions and not {str(op.invoke.value[side]) for side in ("from", "to")} <= positions:
+        if any(str(op.invoke.value[side]) not in positions for side in ("from", "to")):
             raise ModelMismatch(
                 op.invoked, f"reads list the balances, so accounts must be numbers from 0 to {size - 1}"
             )
-
-
-def _is_read(op: Operation) -> bool:
-    """Returns True for a read of accounts without fractions, and raises ModelMismatch for any other."""
-    accounts = _by_account(op.value)
-    if isinstance(accounts, dict) and not any(type(balance) is float for balance in accounts.values()):
-        return True
-    raise ModelMismatch(op.invoked, "a read of a bank must return an integer balance for each account")
 
 
 def _by_account(shown: Any) -> Any:

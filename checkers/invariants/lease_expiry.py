@@ -13,7 +13,6 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
-from itertools import accumulate
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
@@ -24,6 +23,7 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings
+from raftstorm.checkers.invariants.range_queries import PrefixMax
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -47,6 +47,10 @@ class _Streak(NamedTuple):
     period: _Period
     refusals: list[Operation]
 
+    def is_continued_by(self, refusal: Operation, holder: Operation, period: _Period) -> bool:
+        gap_ns = refusal.invoke.time - self.refusals[-1].done_ns
+        return holder is self.holder and period is self.period and gap_ns <= MAX_GAP_NS
+
 
 @dataclass(frozen=True)
 class LeaseExpiry:
@@ -57,20 +61,18 @@ class LeaseExpiry:
     name: str = "lease-expiry"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        findings, periods, streak_count = Findings(), _calm_periods(recording), 0
+        findings = Findings()
+        periods = _calm_periods(recording)
+        streak_count = 0
         if periods:
             for key, operations in by_key(recording.history.operations).items():
                 budget.spend()
                 requests = [op for op in operations if op.f in ("acquire", "renew")]
-                indeterminate = [op for op in requests if op.outcome not in (EventType.OK, EventType.FAIL)]
-                indeterminate_ns = sorted(op.invoke.time for op in indeterminate)
-                for streak in _streaks(requests, periods):
-                    streak_count += 1
-                    first, last = streak.refusals[0], streak.refusals[-1]
-                    # An indeterminate acquire or renewal may take effect at any later time, and start a new lease.
-                    max_leases = 1 + bisect_right(indeterminate_ns, last.done_ns)
-                    if last.invoke.time - first.done_ns > max_leases * self.limit_s * 1e9:
-                        self._report(findings, key, streak)
+                streaks = _streaks(requests, periods)
+                streak_count += len(streaks)
+                for streak in self._overdue_streaks(streaks, requests):
+                    self._report(findings, key, streak)
+
         result = findings.result(self.name, GUARANTEE, operations=streak_count, limit_s=self.limit_s)
         is_long_enough = any(period.end_ns - period.begin_ns > self.limit_s * 1e9 for period in periods)
         if not is_long_enough and _disturbances(recording):
@@ -79,6 +81,15 @@ class LeaseExpiry:
                 "To check it, run with --nemesis none."
             ]
         return result
+
+    def _overdue_streaks(self, streaks: Sequence[_Streak], requests: Sequence[Operation]) -> Iterator[_Streak]:
+        indeterminate_ns = sorted(op.invoke.time for op in requests if op.outcome is EventType.INFO)
+        for streak in streaks:
+            first, last = streak.refusals[0], streak.refusals[-1]
+            # An indeterminate acquire or renewal may take effect at any later time, and start a new lease.
+            max_leases = 1 + bisect_right(indeterminate_ns, last.done_ns)
+            if last.invoke.time - first.done_ns > max_leases * self.limit_s * 1e9:
+                yield streak
 
     def _report(self, findings: Findings, key: str | None, streak: _Streak) -> None:
         holder, first, last = streak.holder, streak.refusals[0], streak.refusals[-1]
@@ -93,42 +104,29 @@ class LeaseExpiry:
         findings.report("lease-expired-late", text, holder, first, last, key=key, token=token, lasted_s=lasted_s)
 
 
-def _streaks(requests: Sequence[Operation], periods: Sequence[_Period]) -> Iterator[_Streak]:
+def _streaks(requests: Sequence[Operation], periods: Sequence[_Period]) -> list[_Streak]:
     """Groups the prompt refusals among the acquires and renewals of one lock into streaks."""
-    grants = sorted((op for op in requests if op.outcome is EventType.OK), key=lambda op: op.invoke.time)
-    requested_ns = [op.invoke.time for op in grants]
-    latest_grants = list(accumulate(grants, _completed_later))  # at i, the last to complete among grants[: i + 1]
-    streak: _Streak | None = None
+    grants = [op for op in requests if op.outcome is EventType.OK]
+    latest_grant = PrefixMax(grants, order_by=lambda op: op.invoke.time, maximize=lambda op: op.done_ns)
+    streaks: list[_Streak] = []
     for refusal in sorted(filter(_is_prompt_refusal, requests), key=lambda op: op.invoke.time):
-        begin_ns, end_ns = refusal.invoke.time, refusal.done_ns
-        grant_count = bisect_right(requested_ns, end_ns)
-        period = next((each for each in periods if each.begin_ns <= begin_ns and end_ns <= each.end_ns), None)
-        if not grant_count or period is None:
+        begin_ns, end_ns = refusal.span_ns
+        holder = latest_grant.before(end_ns + 1)  # the last to complete, of the grants that were requested by then
+        period = next((period for period in periods if period.begin_ns <= begin_ns and end_ns <= period.end_ns), None)
+        if holder is None or period is None:
             continue
-        holder = latest_grants[grant_count - 1]
         if holder.done_ns > begin_ns:  # the refusal overlaps a grant, so it is unclear which lease it met
             continue
-        if streak and streak.holder is holder and streak.period is period and _follows(streak.refusals[-1], refusal):
-            streak.refusals.append(refusal)
+        if streaks and streaks[-1].is_continued_by(refusal, holder, period):
+            streaks[-1].refusals.append(refusal)
         else:
-            if streak:
-                yield streak
-            streak = _Streak(holder, period, [refusal])
-    if streak:
-        yield streak
-
-
-def _completed_later(one: Operation, other: Operation) -> Operation:
-    return max(one, other, key=lambda op: op.done_ns)
+            streaks.append(_Streak(holder, period, [refusal]))
+    return streaks
 
 
 def _is_prompt_refusal(op: Operation) -> bool:
     refused = op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "held"
     return refused and op.done_ns - op.invoke.time <= MAX_GAP_NS
-
-
-def _follows(earlier: Operation, later: Operation) -> bool:
-    return later.invoke.time - earlier.done_ns <= MAX_GAP_NS
 
 
 def _disturbances(recording: Recording) -> list[FaultInterval]:
@@ -139,12 +137,12 @@ def _disturbances(recording: Recording) -> list[FaultInterval]:
 def _calm_periods(recording: Recording) -> list[_Period]:
     faults = _disturbances(recording)
     groups = polled_groups(recording.statuses, recording.history.nemesis).values()
-    polls = sorted((state.time, state.node, state.term) for group in groups for state in group.leading_after())
+    leader_polls = sorted((state.time, state.node, state.term) for group in groups for state in group.leading_after())
     periods: list[_Period] = []
     previous_ns, previous_leadership = 0, None
-    for time_ns, node, term in polls:
+    for time_ns, node, term in leader_polls:
         continues = (node, term) == previous_leadership and time_ns - previous_ns <= MAX_GAP_NS
-        if continues and not any(fault.from_ns <= time_ns and previous_ns <= fault.until_ns for fault in faults):
+        if continues and not any(fault.overlaps(previous_ns, time_ns) for fault in faults):
             periods[-1] = periods[-1]._replace(end_ns=time_ns)
         else:
             periods.append(_Period(time_ns, time_ns, node))

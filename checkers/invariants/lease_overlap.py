@@ -1,11 +1,8 @@
 """Checks that a lease is not granted again before it has expired.
 
-A lock is granted between the invocation and the response, so it lasts at least until the invocation plus the time to
-live. The next holder has it by the time of its own response, or that of any later holder. If this is earlier, the lease
-ended early, unless a release with its token may have happened by then.
-
-An acknowledged renewal promises the time to live again, from its own invocation. It is broken in the same way, or by a
-later renewal that is refused as "not-held" before that time.
+A lease must last for its time to live, counted from the invocation of its acquire or of an acknowledged renewal. A
+*witness* is a response that shows the lease to be over: a grant with a greater fencing token or, for a renewed lease, a
+renewal that is refused as "not-held". An early witness is an anomaly, unless the lease may have been released by then.
 
 Times come from the harness's clock, which faults do not touch. Wall-clock faults are no excuse, since a time to live
 runs on a monotonic clock. Do not use this checker if monotonic clocks drift more than the nodes allow for.
@@ -13,11 +10,10 @@ runs on a monotonic clock. Do not use this checker if monotonic clocks drift mor
 
 from __future__ import annotations
 
-from bisect import bisect_left
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import accumulate, groupby
+from itertools import groupby
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
@@ -27,6 +23,7 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, seconds, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings
+from raftstorm.checkers.invariants.range_queries import SuffixMin
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
@@ -40,7 +37,7 @@ class _Change(NamedTuple):
     before: Operation
     after: Operation
     witness: Operation
-    """The first response by which the second one had the lock: its own, or that of a later holder."""
+    """The first response with a greater token than `before`. It may have overtaken the response to `after`."""
 
 
 @dataclass(frozen=True)
@@ -57,8 +54,8 @@ class LeaseTimes:
         if recording.history.timed:
             for key, operations in by_key(recording.history.operations).items():
                 budget.spend()
-                releases = _releases(operations)
-                for change in _changes(operations):
+                releases = _releases_by_token(operations)
+                for change in _holder_changes(operations):
                     changes += 1
                     if self._ended_early(change.before, change.witness, releases):
                         self._report(findings, key, change)
@@ -114,32 +111,33 @@ class LeaseTimes:
 
 
 def _renewal_ends(operations: Sequence[Operation]) -> Iterator[tuple[Operation, Operation]]:
-    """Yields the last acknowledged renewal of each lease, with the first response that shows the lease to be over."""
-    last: dict[int, Operation] = {}
-    refused: dict[int, list[Operation]] = defaultdict(list)
-    for op in operations:
-        if op.f == "renew" and type(token := op.invoke.value) is int:
-            if op.outcome is EventType.OK:
-                last[token] = op
-            elif op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "not-held":
-                refused[token].append(op)
-    grants = sorted(filter(_is_grant, operations), key=lambda op: op.value) if last else []
-    earliest = list(accumulate(reversed(grants), _completed_first))[::-1]  # at i, the first to complete of grants[i:]
-    for token, renewal in last.items():
-        later = bisect_left(grants, token + 1, key=lambda op: op.value)
-        if witnesses := [*refused[token], *earliest[later : later + 1]]:
+    """Yields the last acknowledged renewal of each lease, with the first witness of the lease's end."""
+    renewals = [op for op in operations if op.f == "renew" and type(op.invoke.value) is int]
+    last_renewal_by_token = {op.invoke.value: op for op in renewals if op.outcome is EventType.OK}
+    if not last_renewal_by_token:
+        return
+    refusals_by_token: dict[int, list[Operation]] = defaultdict(list)
+    for op in filter(_is_refused_as_not_held, renewals):
+        refusals_by_token[op.invoke.value].append(op)
+    first_grant = SuffixMin(filter(_is_grant, operations), order_by=lambda op: op.value, minimize=lambda op: op.done_ns)
+
+    for token, renewal in last_renewal_by_token.items():
+        witnesses = list(refusals_by_token[token])
+        if grant_of_greater_token := first_grant.after(token):
+            witnesses.append(grant_of_greater_token)
+        if witnesses:
             yield renewal, min(witnesses, key=lambda op: op.done_ns)
 
 
-def _completed_first(one: Operation, other: Operation) -> Operation:
-    return min(one, other, key=lambda op: op.done_ns)
+def _is_refused_as_not_held(op: Operation) -> bool:
+    return op.outcome is EventType.FAIL and op.completion is not None and op.completion.error == "not-held"
 
 
 def _is_grant(op: Operation) -> bool:
     return op.f == "acquire" and op.outcome is EventType.OK and type(op.value) is int
 
 
-def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
+def _holder_changes(operations: Iterable[Operation]) -> Iterator[_Change]:
     """Yields the changes of holder, newest first."""
     grants = sorted(filter(_is_grant, operations), key=lambda op: op.value, reverse=True)
     successor: Operation | None = None  # the grant of the next greater token
@@ -149,13 +147,15 @@ def _changes(operations: Iterable[Operation]) -> Iterator[_Change]:
         if successor is not None and witness is not None:
             yield from (_Change(holder, successor, witness) for holder in holders)
         candidates = holders if witness is None else [*holders, witness]
-        successor, witness = holders[-1], min(candidates, key=lambda op: op.done_ns)
+        witness = min(candidates, key=lambda op: op.done_ns)
+        successor = holders[-1]
 
 
-def _releases(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:
+def _releases_by_token(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:
     """Groups the releases that may have taken effect by token. A release without a token may have ended any hold."""
-    found: dict[int | None, list[Operation]] = defaultdict(list)
+    releases: dict[int | None, list[Operation]] = defaultdict(list)
     for op in operations:
         if op.f == "release" and op.outcome is not EventType.FAIL:
-            found[op.value if type(op.value) is int else None].append(op)
-    return dict(found)
+            token = op.value if type(op.value) is int else None
+            releases[token].append(op)
+    return dict(releases)

@@ -10,29 +10,28 @@ stop anywhere. Offsets may have gaps, so an offset is known to exist only once a
 - poll-went-back, send-went-back: the offsets of a poll, or of one process's sends, do not increase.
 - poll-skipped: a poll passes over a message that another one returns.
 - lost-message: polls pass over an acknowledged message, and nobody reads it.
-- lost-commit, never-committed: the committed offset is older than an acknowledged one, or was never committed.
 
 An acknowledged message beyond all polls is *unseen*. It may be lost or merely late, so it makes the verdict unknown.
 
-`LogOffsets` sorts the operations into one `Log` per key, which checks them.
+`LogOffsets` sorts the operations into one `Log` per key, which checks them. committed_offsets.py checks the commits.
 """
 
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right
 from collections import Counter, defaultdict, deque
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterator, Sequence
 from dataclasses import dataclass
-from sys import intern
-from typing import Any, Final, cast
+from typing import Any, Final
 
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formatting.operation_text import at, value
+from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.invariants.committed_offsets import Call, CommittedOffsets, report_calls
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.canonical_json import canonical, canonical_list, from_canonical
 from raftstorm.checkers.operations.per_key import by_key
@@ -86,27 +85,8 @@ def _unknown_reason(tally: Counter[str]) -> str | None:
     return None if tally["offsets"] else "no send or poll returned an offset"
 
 
-class _Call(msgspec.Struct, frozen=True, gc=False):
-    """The fields of an `Operation` that the checks need. Keeping whole ones would take several times the memory."""
-
-    process: int
-    f: str
-    outcome: EventType
-    invoked: int
-    returned: int
-    done_ns: int
-    value: Any
-
-    @classmethod
-    def of(cls, op: Operation, value: Any = None) -> _Call:
-        return cls(op.process, intern(op.f), op.outcome, op.invoked, op.returned, op.done_ns, value)
-
-    def __str__(self) -> str:
-        return f"process {self.process}'s {self.f} {at(self.done_ns)}"
-
-
 class _Acknowledged(msgspec.Struct, frozen=True, gc=False):
-    send: _Call
+    send: Call
     message: Hashable
     offset: int | None
 
@@ -116,13 +96,31 @@ class _Record(msgspec.Struct, frozen=True, gc=False):
 
     offset: int
     message: Hashable
-    source: _Call
+    source: Call
 
 
 class _Poll(msgspec.Struct, frozen=True, gc=False):
-    call: _Call
+    call: Call
     start: int | None
     offsets: Sequence[int]
+
+    @property
+    def step_back(self) -> str | None:
+        """Describes the first offset that is lower than the consumer's position, if there is one."""
+        position = self.start
+        for offset in self.offsets:
+            if position is not None and offset < position:
+                return f"offset {offset}, not {position} or later"
+            position = offset + 1
+        return None
+
+    def gaps(self, known_offsets: list[int]) -> list[int]:
+        """Returns the known offsets in the poll's range that it lacks. A poll that steps back has no clear range."""
+        start = self.offsets[0] if self.start is None else self.start
+        expected = known_offsets[bisect_left(known_offsets, start) : bisect_right(known_offsets, self.offsets[-1])]
+        if expected == list(self.offsets) or self.step_back:
+            return []
+        return sorted(set(expected) - set(self.offsets))
 
 
 class Log:
@@ -133,20 +131,19 @@ class Log:
         self._key = key
         self._deduplicates = deduplicates
         self._findings = findings
-        self._sends: dict[Hashable, list[_Call]] = defaultdict(list)
+        self._sends: dict[Hashable, list[Call]] = defaultdict(list)
         """All sends of each message, whatever their outcome."""
         self._failed_sends = Counter[Hashable]()
         self._acknowledged: list[_Acknowledged] = []
         self._polls: list[_Poll] = []
-        self._polled: dict[tuple[int, Hashable], _Call] = {}
+        self._polled: dict[tuple[int, Hashable], Call] = {}
         """The first poll to return each pair of an offset and a message."""
         self.seen: set[Hashable] = set()
         """The messages that a poll or a read of the whole log returned."""
-        self._commits: list[_Call] = []
-        self._fetches: list[_Call] = []
+        self._committed_offsets = CommittedOffsets(key, findings)
 
     def add_send(self, op: Operation, payload: Any, offset: int | None) -> None:
-        send, message = _Call.of(op), canonical(payload)
+        send, message = Call.of(op), canonical(payload)
         self._sends[message].append(send)
         if send.outcome is _OK:
             self._acknowledged.append(_Acknowledged(send, message, offset))
@@ -155,7 +152,7 @@ class Log:
 
     def add_poll(self, op: Operation, start: int | None, records: Sequence[Sequence[Any]]) -> None:
         """Adds a successful poll. `start` is None if it resumed wherever earlier consumers had stopped."""
-        poll = _Call.of(op)
+        poll = Call.of(op)
         self._polls.append(_Poll(poll, start, _compact([offset for offset, _ in records])))
         for offset, payload in records:
             record = offset, canonical(payload)
@@ -164,10 +161,7 @@ class Log:
                 self._polled[record] = poll
 
     def add_commit_or_fetch(self, op: Operation) -> None:
-        if op.f == "commit-offset" and op.outcome is not _FAIL:
-            self._commits.append(_Call.of(op, op.value))
-        elif op.f == "fetch-offset" and op.outcome is _OK:
-            self._fetches.append(_Call.of(op, op.value))
+        self._committed_offsets.add(op)
 
     def check(self, *, allow_duplicates: bool) -> dict[str, int]:
         """Reports the anomalies, and returns counts of what was and was not checked."""
@@ -175,49 +169,62 @@ class Log:
         records = self._check_records(allow_duplicates)
         self._check_origins()
         self._check_send_order()
-        self._check_polls(records)
-        self._check_fetches()
+        self._check_poll_order()
+        self._check_skipped_offsets(records)
+        self._committed_offsets.check()
         unseen = {
             (sent.offset, sent.message) for sent in self._acknowledged if not self._is_seen(sent.offset, sent.message)
         }
-        last_fetch = self._fetches[-1].invoked if self._fetches else -1
-        has_unfetched_commit = any(op.outcome is _OK and op.returned > last_fetch for op in self._commits)
         return {
             "sends": len(self._acknowledged),
             "polls": len(self._polls),
             "offsets": len(records),
             "unseen": len(unseen),
-            "unfetched": 1 if has_unfetched_commit else 0,
+            "unfetched": 1 if self._committed_offsets.has_unfetched_commit() else 0,
         }
 
     def _is_seen(self, offset: int | None, message: Hashable) -> bool:
         """Returns True if a consumer saw a message. Separate messages with equal payloads differ by their offsets."""
-        if offset is None or self._deduplicates or len(self._sends[message]) < 2:
-            return message in self.seen
-        return (offset, message) in self._polled
+        is_payload_ambiguous = not self._deduplicates and len(self._sends[message]) > 1
+        if is_payload_ambiguous and offset is not None:
+            return (offset, message) in self._polled
+        return message in self.seen
 
     def _check_records(self, allow_duplicates: bool) -> dict[int, _Record]:
         """Checks that offsets and messages match one to one. Returns the record at each known offset."""
-        sent = {(each.offset, each.message): each.send for each in self._acknowledged if each.offset is not None}
-        by_offset: dict[int, _Record] = {}
-        by_message: dict[Hashable, _Record] = {}
-        extra_offsets = Counter[Hashable]()
-        for (offset, message), op in (self._polled | sent).items():
-            record = _Record(offset, message, op)
-            rival = by_offset.setdefault(offset, record)
-            if rival.message != message:
-                text = f"offset {offset} holds {_show(rival.message)} in {rival.source}, but {_show(message)} in {op}"
-                self._report("conflicting-offset", text, rival.source, op)
-            original = by_message.setdefault(message, record)
-            if original.offset == offset or allow_duplicates:
-                continue
-            extra_offsets[message] += 1
-            if 1 + extra_offsets[message] > self._max_offsets(message):
-                text = (
-                    f"message {_show(message)} has offset {original.offset} in {original.source}, and {offset} in {op}"
-                )
-                self._report("duplicate-message", text, original.source, op)
-        return by_offset
+        first_at_offset: dict[int, _Record] = {}
+        first_of_message: dict[Hashable, _Record] = {}
+        extra_copies = Counter[Hashable]()
+        for record in self._distinct_records():
+            rival = first_at_offset.setdefault(record.offset, record)
+            if rival is not record:
+                self._report_conflict(rival, record)
+            original = first_of_message.setdefault(record.message, record)
+            if original is not record and not allow_duplicates:
+                extra_copies[record.message] += 1
+                if 1 + extra_copies[record.message] > self._max_offsets(record.message):
+                    self._report_duplicate(original, record)
+        return first_at_offset
+
+    def _distinct_records(self) -> Iterator[_Record]:
+        """Yields each observed pair of an offset and a message. A send is preferred to a poll as its source."""
+        sends = {(sent.offset, sent.message): sent.send for sent in self._acknowledged if sent.offset is not None}
+        for (offset, message), source in (self._polled | sends).items():
+            yield _Record(offset, message, source)
+
+    def _report_conflict(self, first: _Record, second: _Record) -> None:
+        text = (
+            f"offset {first.offset} holds {_show(first.message)} in {first.source}, "
+            f"but {_show(second.message)} in {second.source}"
+        )
+        self._report("conflicting-offset", text, first.source, second.source)
+
+    def _report_duplicate(self, first: _Record, second: _Record) -> None:
+        text = (
+            f"message {_show(second.message)} has offset {first.offset} in {first.source}, "
+            f"and {second.offset} in {second.source}"
+        )
+        self._report("duplicate-message", text, first.source, second.source)
 
     def _max_offsets(self, message: Hashable) -> int:
         if self._deduplicates:
@@ -248,7 +255,12 @@ class Log:
                 self._report("send-went-back", text, earlier.source, sent.send)
             latest[sent.send.process] = _Record(sent.offset, sent.message, sent.send)
 
-    def _check_polls(self, records: dict[int, _Record]) -> None:
+    def _check_poll_order(self) -> None:
+        for poll in self._polls:
+            if problem := poll.step_back:
+                self._report("poll-went-back", f"{poll.call} returned {problem}", poll.call)
+
+    def _check_skipped_offsets(self, records: dict[int, _Record]) -> None:
         """Reports the known offsets that a poll passed over."""
         unseen = {offset for offset, record in records.items() if not self._is_seen(offset, record.message)}
         for offset, poll in self._find_skipped(sorted(records), unseen).items():
@@ -259,102 +271,22 @@ class Log:
             else:
                 self._report("poll-skipped", text, record.source, poll)
 
-    def _find_skipped(self, known: list[int], unseen: set[int]) -> dict[int, _Call]:
-        """Returns the `known` offsets that a poll passed over, with that poll. Reports polls that go backwards."""
-        skipped: dict[int, _Call] = {}
+    def _find_skipped(self, known_offsets: list[int], unseen: set[int]) -> dict[int, Call]:
+        """Maps each offset that a poll passed over to that poll."""
+        skipped: dict[int, Call] = {}
         unseen_ahead = deque(sorted(unseen))
         for poll in self._polls:
             if not poll.offsets:
                 continue
-            start = poll.offsets[0] if poll.start is None else poll.start
-            # A poll without a start resumed where other polls had stopped. So it skipped every lower offset that no
-            # consumer saw.
-            while poll.start is None and unseen_ahead and unseen_ahead[0] < start:
-                skipped[unseen_ahead.popleft()] = poll.call
-            first = bisect_left(known, start)
-            is_complete = list(poll.offsets) == known[first : first + len(poll.offsets)]
-            if not is_complete and self._check_increasing(poll.call, start, poll.offsets):
-                expected = known[first : bisect_left(known, poll.offsets[-1])]
-                for offset in sorted(set(expected) - set(poll.offsets)):
-                    skipped[offset] = poll.call
+            if poll.start is None:  # it resumed where other polls had stopped, so all lower offsets must have been seen
+                while unseen_ahead and unseen_ahead[0] < poll.offsets[0]:
+                    skipped[unseen_ahead.popleft()] = poll.call
+            for offset in poll.gaps(known_offsets):
+                skipped[offset] = poll.call
         return skipped
 
-    def _check_increasing(self, poll: _Call, position: int, offsets: Iterable[int]) -> bool:
-        """Returns True if a poll's offsets increase from `position` on, and otherwise reports it."""
-        for offset in offsets:
-            if offset < position:
-                self._report("poll-went-back", f"{poll} returned offset {offset}, not {position} or later", poll)
-                return False
-            position = offset + 1
-        return True
-
-    def _check_fetches(self) -> None:
-        """Checks that each fetch returns an offset that was committed, and not yet replaced.
-
-        A broker may keep the highest commit or the latest, so a commit is certainly replaced only by one that is both
-        higher and later."""
-        by_offset = _CommitsByOffset(self._commits)
-        running = deque(sorted(self._commits, key=lambda commit: commit.returned))
-        completed = _HighestCommits()
-        for fetch in self._fetches:
-            while running and running[0].returned < fetch.invoked:
-                completed.add(running.popleft())
-            # The event by which all commits that can have stored the fetched offset had returned.
-            stored_by = by_offset.last_return(fetch.value, begun_before=fetch.returned)
-            if fetch.value is not None and stored_by is None:
-                text = f"{fetch} returned {value(fetch.value)}, which nobody had committed"
-                self._report("never-committed", text, fetch)
-                continue
-            newer = completed.highest_after(-1 if stored_by is None else stored_by)
-            if newer is not None and (fetch.value is None or newer.value > fetch.value):
-                text = f"{fetch} returned {value(fetch.value)}, after {newer} had stored {newer.value}"
-                self._report("lost-commit", text, newer, fetch)
-
-    def _report(self, kind: str, text: str, *operations: _Call) -> None:
-        # Findings reads only `invoked`, which both types have.
-        self._findings.report(kind, text, *cast("Sequence[Operation]", operations), key=self._key)
-
-
-class _CommitsByOffset:
-    """Finds out by when the commits of an offset had ended."""
-
-    def __init__(self, commits: Iterable[_Call]) -> None:
-        self._invoked: dict[int, list[int]] = defaultdict(list)
-        self._last_returned: dict[int, list[int]] = defaultdict(list)
-        """For each commit of an offset, the latest return among it and those that began before it."""
-        for commit in commits:
-            self._invoked[commit.value].append(commit.invoked)
-            returns = self._last_returned[commit.value]
-            returns.append(max(commit.returned, returns[-1]) if returns else commit.returned)
-
-    def last_return(self, offset: int, *, begun_before: int) -> int | None:
-        """Returns the latest return of the offset's commits that began before an event, or None if there are none."""
-        count = bisect_left(self._invoked[offset], begun_before)
-        return self._last_returned[offset][count - 1] if count else None
-
-
-class _HighestCommits:
-    """Finds the highest commit that began after a given event."""
-
-    def __init__(self) -> None:
-        self._commits: list[_Call] = []
-        """In order of invocation, the commits that are higher than every commit that began later."""
-
-    def add(self, commit: _Call) -> None:
-        later = self.highest_after(commit.invoked)
-        if later is not None and later.value >= commit.value:
-            return
-        first = end = self._position(commit.invoked)
-        while first and self._commits[first - 1].value <= commit.value:  # it supersedes the earlier, lower ones
-            first -= 1
-        self._commits[first:end] = [commit]
-
-    def highest_after(self, index: int) -> _Call | None:
-        position = self._position(index)
-        return self._commits[position] if position < len(self._commits) else None
-
-    def _position(self, index: int) -> int:
-        return bisect_right(self._commits, index, key=lambda op: op.invoked)
+    def _report(self, kind: str, text: str, *calls: Call) -> None:
+        report_calls(self._findings, self._key, kind, text, *calls)
 
 
 def _compact(offsets: list[int]) -> Sequence[int]:

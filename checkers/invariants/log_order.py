@@ -8,15 +8,14 @@
 
 from __future__ import annotations
 
-from collections import defaultdict
 from collections.abc import Hashable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
-from raftstorm.checkers.history import PENDING, Operation
+from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.operations.canonical_json import canonical, canonical_list
 from raftstorm.checkers.operations.per_key import by_key
@@ -27,11 +26,10 @@ GUARANTEE: Final = "All readers see the same messages in the same order, which r
 
 @dataclass
 class _Sent:
-    """The send attempts of one message, and the range of events within which it was appended."""
+    """Among the attempts to send one message, the first to be invoked and the first to be acknowledged."""
 
-    first_invoked: int = PENDING
-    first_acknowledged: int = PENDING
-    sends: list[Operation] = field(default_factory=list)
+    first_attempt: Operation
+    first_acknowledged: Operation | None = None
 
 
 @dataclass(frozen=True)
@@ -58,24 +56,24 @@ class LogOrder:
             for op in reads:
                 budget.spend()
                 if op is not longest:
-                    _compare(key, op, longest, order, findings)
-            _check_times(key, longest, order, self._sent(operations), findings)
+                    _check_prefix(key, op, longest, order, findings)
+            _check_times(key, longest, order, self._sends_by_message(operations), findings)
         unknown = None if read_count else "nothing was read"
         return findings.result(self.name, GUARANTEE, operations=read_count, unknown=unknown)
 
-    def _sent(self, operations: Sequence[Operation]) -> Mapping[Hashable, _Sent]:
-        sent: defaultdict[Hashable, _Sent] = defaultdict(_Sent)
+    def _sends_by_message(self, operations: Sequence[Operation]) -> Mapping[Hashable, _Sent]:
+        messages: dict[Hashable, _Sent] = {}
         for op in operations:
             if op.f == self.request:
-                message = sent[canonical(op.invoke.value)]
-                message.sends.append(op)
-                message.first_invoked = min(message.first_invoked, op.invoked)
+                sent = messages.setdefault(canonical(op.invoke.value), _Sent(op))
                 if op.outcome is EventType.OK:
-                    message.first_acknowledged = min(message.first_acknowledged, op.returned)
-        return sent
+                    sent.first_acknowledged = _first_to_return(sent.first_acknowledged, op)
+        return messages
 
 
-def _compare(key: str | None, op: Operation, longest: Operation, order: list[Hashable], findings: Findings) -> None:
+def _check_prefix(
+    key: str | None, op: Operation, longest: Operation, order: list[Hashable], findings: Findings
+) -> None:
     """Reports a read that is not a prefix of `order`, which holds the messages of the longest read."""
     messages = canonical_list(op.value)
     if messages == order[: len(messages)]:
@@ -89,28 +87,25 @@ def _compare(key: str | None, op: Operation, longest: Operation, order: list[Has
 
 
 def _check_times(
-    key: str | None, read: Operation, order: list[Hashable], sent: Mapping[Hashable, _Sent], findings: Findings
+    key: str | None, read: Operation, order: list[Hashable], sends: Mapping[Hashable, _Sent], findings: Findings
 ) -> None:
-    """Reports each message that was sent only after one of its successors in the log had been acknowledged.
-
-    Only the first copy of a message counts, since a resent one may arrive at any time."""
-    successor: _Sent | None = None  # of the messages further on in the log, the one that was acknowledged first
-    for name in reversed(dict.fromkeys(order)):
-        message = sent.get(name)
-        if message is None:  # `ExactlyOnce` reports a message that was never sent
+    """Reports each message that was sent only after one of its successors in the log had been acknowledged."""
+    first_copies = dict.fromkeys(order)  # a resent copy may arrive at any time
+    successor: Operation | None = None  # the first acknowledged send among the messages further on in the log
+    for message in reversed(first_copies):
+        sent = sends.get(message)
+        if sent is None:  # `ExactlyOnce` reports a message that was never sent
             continue
-        if successor is not None and successor.first_acknowledged < message.first_invoked:
-            _report_reordered(key, read, message, successor, findings)
-        if successor is None or message.first_acknowledged < successor.first_acknowledged:
-            successor = message
+        send = sent.first_attempt
+        if successor is not None and successor.returned < send.invoked:
+            text = (
+                f"{value(successor.invoke.value)} was acknowledged {at(successor.done_ns)}, "
+                f"before {value(send.invoke.value)} was sent {at(send.invoke.time)}, and yet comes after it"
+            )
+            findings.report("reordered", text, successor, send, read, key=key)
+        if sent.first_acknowledged is not None:
+            successor = _first_to_return(successor, sent.first_acknowledged)
 
 
-def _report_reordered(key: str | None, read: Operation, message: _Sent, successor: _Sent, findings: Findings) -> None:
-    successful = (op for op in successor.sends if op.outcome is EventType.OK)
-    acknowledged = next(op for op in successful if op.returned == successor.first_acknowledged)
-    send = next(op for op in message.sends if op.invoked == message.first_invoked)
-    text = (
-        f"{value(acknowledged.invoke.value)} was acknowledged {at(acknowledged.done_ns)}, "
-        f"before {value(send.invoke.value)} was sent {at(send.invoke.time)}, and yet comes after it"
-    )
-    findings.report("reordered", text, acknowledged, send, read, key=key)
+def _first_to_return(earliest: Operation | None, op: Operation) -> Operation:
+    return op if earliest is None or op.returned < earliest.returned else earliest

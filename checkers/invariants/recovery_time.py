@@ -16,6 +16,7 @@ from statistics import median
 from typing import Any, Final
 
 import numpy as np
+from numpy.typing import ArrayLike
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, NEVER_NS, FaultInterval, injected_faults
 from raftstorm.checkers.events import LOAD, Event, EventType
@@ -45,6 +46,31 @@ def any_overlaps(periods: Sequence[Period], begin_ns: int, end_ns: float) -> boo
     return any(begin < end_ns and end > begin_ns for begin, end in periods)
 
 
+class _Responses:
+    """The responses to a set of served operations, in order."""
+
+    def __init__(self, indexes: Times, times: Times) -> None:
+        self._indexes = indexes
+        self.times = times
+
+    def where(self, mask: ArrayLike) -> _Responses:
+        positions = np.flatnonzero(mask)
+        return _Responses(self._indexes[positions], self.times[positions])
+
+    def delay_after(self, event: Event) -> int | None:
+        """Returns the nanoseconds from an event until the next response, or None if there is none."""
+        position = int(np.searchsorted(self._indexes, event.index))
+        return int(self.times[position]) - event.time if position < len(self.times) else None
+
+    def count_in_second_after(self, event: Event) -> int:
+        return int(np.searchsorted(self.times, event.time + NS) - np.searchsorted(self._indexes, event.index))
+
+    def starting_a_second_with(self, min_count: float) -> _Responses:
+        """Returns each response that begins a second with at least this many responses."""
+        counts = np.searchsorted(self.times, self.times + NS) - np.arange(len(self.times))
+        return self.where(counts >= min_count)
+
+
 class Recovery:
     """Computes recovery times from all operations of a run."""
 
@@ -53,72 +79,71 @@ class Recovery:
     ) -> None:
         self.faults = faults or injected_faults(nemesis)
         self.pauses = load_pauses(nemesis)
-        self._unmeasured = [*self.pauses, *idle_periods(operations)]
-        """The periods in which clients sent no requests."""
+        self._periods_without_load = [*self.pauses, *idle_periods(operations)]
         self.last_request_ns = max((op.invoke.time for op in operations), default=0)
         self.last_write_ns = max((op.invoke.time for op in operations if is_write(op)), default=0)
 
         served = sorted(filter(is_served, operations), key=attrgetter("returned"))
-        self._indexes = np.array([op.returned for op in served], dtype=np.int64)
-        self._times = np.array([op.done_ns for op in served], dtype=np.int64)
-        """The event index and the time of each served operation's response, in order."""
-        self._writes = np.flatnonzero([is_write(op) for op in served])
-        """The positions of the writes among those responses."""
-
+        self._responses = _Responses(
+            indexes=np.array([op.returned for op in served], dtype=np.int64),
+            times=np.array([op.done_ns for op in served], dtype=np.int64),
+        )
+        self._write_responses = self._responses.where([is_write(op) for op in served])
         self.normal = self._baseline_rate(operations, nemesis)
         """The median operations served per fault-free second, or None if there is no such second."""
-        self._normal_threshold = NORMAL_SHARE * (self.normal or 0)
-        served_in_next_second = np.searchsorted(self._times, self._times + NS) - np.arange(len(served))
-        self._normal_from = np.flatnonzero(served_in_next_second >= self._normal_threshold)
-        """The positions of the responses with which a second of normal throughput begins."""
+        self._starts_of_normal_seconds = self._responses.starting_a_second_with(NORMAL_SHARE * (self.normal or 0))
 
     def _baseline_rate(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> float | None:
         """Returns the median throughput of the fault-free seconds before the final heal."""
         healed = [event.time for event in nemesis if event.f == HEAL and event.type is EventType.INVOKE]
         seconds = min([self.last_request_ns, *healed]) // NS
         requests = _per_second(np.array([op.invoke.time for op in operations], dtype=np.int64), seconds)
-        calm = requests > 0
+        is_measured = requests > 0
         for fault in self.faults:
-            calm[fault.from_ns // NS : min(fault.until_ns // NS + 1, seconds)] = False
-        return float(np.median(_per_second(self._times, seconds)[calm])) if calm.any() else None
+            is_measured[fault.from_ns // NS : min(fault.until_ns // NS + 1, seconds)] = False
+        if not is_measured.any():
+            return None
+        return float(np.median(_per_second(self._responses.times, seconds)[is_measured]))
 
     def rows(self) -> list[dict[str, Any]]:
         return [self._row(fault) for fault in self.faults]
 
     def _row(self, fault: FaultInterval) -> dict[str, Any]:
-        row: dict[str, Any] = {"fault": fault.id, "kind": fault.kind, "lifted_s": None, **dict.fromkeys(TIMES)}
-        row["meanwhile"] = []
-        if fault.healed is None:
-            return row
-        healed_ns = fault.healed.time
-        row["lifted_s"] = round(healed_ns / NS, 3)
-        response_ns, write_ns, normal_ns = self._times_after(fault.healed)
-        for name, delay_ns in zip(TIMES, (response_ns, write_ns, normal_ns), strict=True):
-            was_paused = delay_ns and any_overlaps(self._unmeasured, healed_ns, healed_ns + delay_ns)
-            if delay_ns is not None and not was_paused:
-                row[name] = round(delay_ns / 1e6, 1)
+        healed = fault.healed
+        if healed is None:
+            return {"fault": fault.id, "kind": fault.kind, "lifted_s": None, **dict.fromkeys(TIMES), "meanwhile": []}
+        response_delay_ns = self._responses.delay_after(healed)
+        write_delay_ns = self._write_responses.delay_after(healed)
+        recovered_ns = healed.time + max(response_delay_ns or 0, write_delay_ns or 0)
+        return {
+            "fault": fault.id,
+            "kind": fault.kind,
+            "lifted_s": round(healed.time / NS, 3),
+            "first_ok_ms": self._ms_unless_paused(healed, response_delay_ns),
+            "first_write_ms": self._ms_unless_paused(healed, write_delay_ns),
+            "normal_ms": self._ms_unless_paused(healed, self._delay_until_normal(healed)),
+            "meanwhile": self._disturbances(healed.time, recovered_ns),
+        }
 
-        recovered_ns = healed_ns + max(response_ns or 0, write_ns or 0)
-        for other in self.faults:
-            if other is not fault and other.from_ns <= recovered_ns and other.until_ns > healed_ns:
-                row["meanwhile"].append(other.id)
-        if any_overlaps(self._unmeasured, healed_ns, recovered_ns):
-            row["meanwhile"].append(PAUSED_LOAD)
-        return row
+    def _delay_until_normal(self, healed: Event) -> int | None:
+        if not self.normal:
+            return None
+        if self._responses.count_in_second_after(healed) >= NORMAL_SHARE * self.normal:
+            return 0
+        return self._starts_of_normal_seconds.delay_after(healed)
 
-    def _times_after(self, healed: Event) -> tuple[int | None, int | None, int | None]:
-        """Returns the nanoseconds until the first response, the first write, and normal throughput."""
-        first = int(np.searchsorted(self._indexes, healed.index))
+    def _ms_unless_paused(self, healed: Event, delay_ns: int | None) -> float | None:
+        if delay_ns is None:
+            return None
+        was_paused = delay_ns != 0 and any_overlaps(self._periods_without_load, healed.time, healed.time + delay_ns)
+        return None if was_paused else round(delay_ns / 1e6, 1)
 
-        def until_next(positions: Times) -> int | None:
-            """Returns the time until the first response after the healing that is at one of these positions."""
-            found = int(np.searchsorted(positions, first))
-            return int(self._times[positions[found]]) - healed.time if found < len(positions) else None
-
-        response_ns = int(self._times[first]) - healed.time if first < len(self._times) else None
-        served_in_first_second = int(np.searchsorted(self._times, healed.time + NS)) - first
-        normal_ns = 0 if served_in_first_second >= self._normal_threshold else until_next(self._normal_from)
-        return response_ns, until_next(self._writes), normal_ns if self.normal else None
+    def _disturbances(self, healed_ns: int, recovered_ns: int) -> list[str]:
+        """Returns the ids of the faults that were active during a recovery, and PAUSED_LOAD if that applies."""
+        names = [fault.id for fault in self.faults if fault.from_ns <= recovered_ns and fault.until_ns > healed_ns]
+        if any_overlaps(self._periods_without_load, healed_ns, recovered_ns):
+            names.append(PAUSED_LOAD)
+        return names
 
 
 def _per_second(times: Times, seconds: int) -> Times:

@@ -52,7 +52,8 @@ class SetFull:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, tally = Findings(), _Tally()
-        checked, nemesis = 0, recording.history.nemesis
+        checked = 0
+        nemesis = recording.history.nemesis
         is_healed = any(event.f == HEAL for event in nemesis)
         for key, operations in by_key(recording.history.operations).items():
             observations = SetObservations(operations, budget)
@@ -96,24 +97,28 @@ def _held_by_most_nodes(operations: Iterable[Operation], since: int) -> set[Hash
 class Outcomes:
     """The classification of a set's elements, stored as boolean masks indexed by element id.
 
-    The `held` elements are known not to be lost."""
+    The `held` elements are those that most nodes still have. They are not lost, even if the last read lacks them."""
 
     def __init__(self, observations: SetObservations, held: Iterable[Hashable] = ()) -> None:
         ids = observations.numbers
         # Each of the arrays named `..._at` holds an event index for each element, or NEVER.
         seen_at = observations.last_seen
         missed_at = observations.last_missing  # the last read that lacked the element although it had to be there
-        self.lost = (missed_at != NEVER) & (seen_at < missed_at)
-        self.lost[[ids[element] for element in held if element in ids]] = False
-        self.stale = (missed_at != NEVER) & ~self.lost
-        self.stable = (missed_at == NEVER) & (seen_at != NEVER)
-        self.never_read = ~(self.lost | self.stale | self.stable)
+        was_missed = missed_at != NEVER
+        is_still_present = seen_at >= missed_at
+        held_ids = [ids[element] for element in held if element in ids]
+        is_still_present[held_ids] = True
+
+        self.lost = was_missed & ~is_still_present
+        self.stale = was_missed & is_still_present
+        self.stable = ~was_missed & (seen_at != NEVER)
+        self.never_read = ~was_missed & (seen_at == NEVER)
 
         resurrected_at = observations.last_resurrected
         self.resurrected = resurrected_at != NEVER
         """The elements that a read returned after their removal."""
         self.permanently_resurrected = self.resurrected & (observations.last_absent < resurrected_at)
-        """The resurrected elements that no later read lacked, whether rightly or wrongly."""
+        """The resurrected elements that every later read contains too."""
 
 
 class _Tally:
@@ -139,12 +144,14 @@ class _Tally:
         self._add_latencies(key, observations, outcomes)
 
     def _add_latencies(self, key: str | None, observations: SetObservations, outcomes: Outcomes) -> None:
-        missed_for_ns = np.where(outcomes.stale, np.maximum(observations.last_missing_ns - observations.known_ns, 0), 0)
-        self._missed_for_ns += missed_for_ns[outcomes.stale | outcomes.stable].tolist()
-        seen_for_ns = np.where(
-            observations.last_seen_ns == NO_TIME, 0, np.maximum(observations.last_seen_ns - observations.known_ns, 0)
-        )
+        seen_for_ns = np.maximum(observations.last_seen_ns - observations.known_ns, 0)
+        seen_for_ns[observations.last_seen_ns == NO_TIME] = 0
         self._seen_for_ns += seen_for_ns[outcomes.lost].tolist()
+
+        missed_for_ns = np.maximum(observations.last_missing_ns - observations.known_ns, 0)
+        missed_for_ns[~outcomes.stale] = 0
+        self._missed_for_ns += missed_for_ns[outcomes.stale | outcomes.stable].tolist()
+
         worst_ids: Numbers = np.argsort(-missed_for_ns, kind="stable")[:MAX_WORST]
         elements = list(observations.numbers)
         for element_id in worst_ids:
@@ -196,7 +203,7 @@ class _Reporter:
         element = self._elements[element_id]
 
         def describe() -> Description:
-            read = self._read(int(self._observations.last_missing[element_id]))
+            read = self._read_invoked_at(int(self._observations.last_missing[element_id]))
             evidence = self._evidence_of_presence(element_id, read)
             late_ms = (read.invoke.time - evidence.done_ns) / 1e6
             reader = f"process {read.process}'s read, which began {at(read.invoke.time)}"
@@ -211,7 +218,7 @@ class _Reporter:
         element = as_scalar(self._elements[element_id])
 
         def describe() -> Description:
-            read = self._read(int(self._observations.last_resurrected[element_id]))
+            read = self._read_invoked_at(int(self._observations.last_resurrected[element_id]))
             evidence = self._evidence_of_absence(element_id, read)
             how = "removed" if evidence.f == "remove" else "read the set without"
             text = (
@@ -234,22 +241,24 @@ class _Reporter:
 
     # Supporting operations are looked up only for the findings that are described.
 
-    def _read(self, invoked: int) -> Operation:
+    def _read_invoked_at(self, invoked: int) -> Operation:
         return next(op for op in self._observations.operations if op.invoked == invoked)
 
     def _evidence_of_presence(self, element_id: int, read: Operation) -> Operation:
         """Returns the latest operation that proves the element existed before the read.
 
         An add is clearer evidence than another read, unless the element may have been removed since."""
-        proofs = [op for op in self._before(read) if _shows(op, self._elements[element_id], present=True)]
-        adds = [] if self._observations.removes else [op for op in proofs if op.f == "add"]
-        return max(adds or proofs, key=lambda op: op.invoked)
-
-    def _evidence_of_absence(self, element_id: int, read: Operation) -> Operation:
-        proofs = [op for op in self._before(read) if _shows(op, self._elements[element_id], present=False)]
+        proofs = [op for op in self._completed_before(read) if _presence(self._elements[element_id], op) is True]
+        adds = [op for op in proofs if op.f == "add"]
+        if adds and not self._observations.removes:
+            proofs = adds
         return max(proofs, key=lambda op: op.invoked)
 
-    def _before(self, read: Operation) -> list[Operation]:
+    def _evidence_of_absence(self, element_id: int, read: Operation) -> Operation:
+        proofs = [op for op in self._completed_before(read) if _presence(self._elements[element_id], op) is False]
+        return max(proofs, key=lambda op: op.invoked)
+
+    def _completed_before(self, read: Operation) -> list[Operation]:
         return [op for op in self._observations.operations if op.returned < read.invoked and op.outcome is EventType.OK]
 
 
@@ -259,9 +268,11 @@ def _describe_evidence(evidence: Operation, element: Any) -> str:
     return f"process {evidence.process} saw {value(as_scalar(element))} {at(evidence.done_ns)}"
 
 
-def _shows(op: Operation, element: Hashable, *, present: bool) -> bool:
-    """Returns True if a successful operation shows that the element is in the set (`present`), or that it is not."""
+def _presence(element: Hashable, op: Operation) -> bool | None:
+    """Returns whether a successful operation shows the element to be in the set, or None if it concerns another."""
     if op.f == "read":
-        return (element in map(canonical, op.value)) == present
-    subject, is_in_set = op.value if op.f == "contains" else (op.value, op.f == "add")
-    return canonical(subject) == element and bool(is_in_set) == present
+        return element in map(canonical, op.value)
+    if op.f == "contains":
+        subject, answer = op.value
+        return bool(answer) if canonical(subject) == element else None
+    return op.f == "add" if canonical(op.value) == element else None

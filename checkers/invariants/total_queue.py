@@ -1,29 +1,24 @@
 """Checks that every enqueued element is dequeued once, in any order, like Jepsen's total-queue.
 
-- **Unexpected**: a dequeued element had not been enqueued.
-- **Duplicated**: an element was dequeued more often than it can have been enqueued.
-- **Lost**: an acknowledged element was never dequeued, although a later operation found the queue empty: a dequeue that
-  returned nothing, or a drain. Without such an operation it may still be in the queue, and the verdict is unknown.
+A dequeued element is *unexpected* if it had not been enqueued, and *duplicated* if it came out too often.
 
-**Indeterminate operations.** Such an enqueue need never take effect. Such a dequeue may have removed one element
-unobserved, and such a drain any number. A missing element is therefore *excused* if it can be assigned its own
-indeterminate dequeue that was invoked before the queue was found empty. That is no evidence of delivery, so excused
-elements are always reported. The verdict is unknown if there are more than a few, or if only a drain can excuse one.
+An acknowledged element that was never dequeued falls into the first of these cases that applies:
 
-**Redelivery.** Some queues hide an element until its consumer acknowledges it, and otherwise deliver it again. With
-`at_least_once`, duplicates are therefore counted but allowed, and only a drain shows that the queue is empty. One node
-may lack a working replica, so a drain that returns nothing counts only if the other nodes found the queue empty too. A
-dequeue whose acknowledgement got no response excuses only the element that it received. An abandoned delivery, which
-was not acknowledged on purpose, excuses none.
+1. No later operation found the queue empty. The element may still be there (*unsettled*), so the verdict is unknown.
+2. An indeterminate dequeue may have removed it (*excused*). A few such elements are a warning; more give unknown.
+3. An indeterminate drain may have removed it. That could excuse any number of elements, so the verdict is unknown.
+4. The queue redelivers, and only some nodes found it empty. They may lack a working replica, so it is unsettled.
+5. Otherwise the element is *lost*.
+
+A queue that redelivers (`at_least_once`) hides an element until its consumer acknowledges it, and otherwise delivers it
+again. Duplicates are then allowed, and only a drain shows that the queue is empty.
 """
 
 from __future__ import annotations
 
-from bisect import bisect_left
-from collections import Counter, defaultdict
+from collections import Counter, defaultdict, deque
 from collections.abc import Hashable, Iterable, Sequence
-from dataclasses import asdict, dataclass, field
-from itertools import accumulate
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
@@ -33,6 +28,7 @@ from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import PENDING, History, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, times
+from raftstorm.checkers.invariants.range_queries import SuffixMin
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import BATCH, REMOVALS
 from raftstorm.checkers.operations.per_key import by_key
@@ -86,7 +82,15 @@ class Queue:
     abandoned: dict[Hashable, list[Operation]] = field(default_factory=lambda: defaultdict(list))
     """For each element, the deliveries that were not acknowledged on purpose."""
     confirmed_until: int = PENDING
-    """Only the elements whose enqueue returned before this event can be called lost."""
+    """Only the elements whose enqueue returned before this event can be called lost (case 4)."""
+
+    @property
+    def enqueue_count(self) -> int:
+        return sum(map(len, self.enqueues.values()))
+
+    @property
+    def delivery_count(self) -> int:
+        return sum(map(len, self.taken.values()))
 
 
 @dataclass(frozen=True)
@@ -104,15 +108,11 @@ class TotalQueue:
         nodes = {_node(op) for op in recording.history.operations if op.outcome is EventType.OK}
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
-            queue = read_queue(operations)
-            deliveries = sum(map(len, queue.taken.values()))
-            checked += sum(map(len, queue.enqueues.values())) + deliveries
-            redelivered += deliveries - len(queue.taken)
-            if self.at_least_once:
-                queue.confirmed_until = _confirmed_until(queue, operations, nodes)
-                queue.empty = self._drains(queue, last=operations[-1])
+            queue = self._read_queue(operations, nodes)
+            checked += queue.enqueue_count + queue.delivery_count
+            redelivered += queue.delivery_count - len(queue.taken)
             _check_dequeues(key, queue, findings, allow_duplicates=self.at_least_once)
-            lost += [(queue, missing) for missing in _find_lost(queue, tally)]
+            lost += [(queue, missing) for missing in _classify_elements(queue, tally)]
             if tally.unsettled and undecided_key is None:
                 undecided_key = key
         lost_by_key = Counter(missing.enqueue.key for _, missing in lost)
@@ -126,16 +126,19 @@ class TotalQueue:
             result.details["again"] = redelivered
         if undecided_key is not None:
             result.details["undecided_key"] = undecided_key
-        if warnings := [f"{text}." for text in _excuses(tally) if text != result.reason]:
+        if warnings := [f"{text}." for text in _warnings(tally) if text != result.reason]:
             result.details["warnings"] = warnings
         return result
 
-    def _drains(self, queue: Queue, last: Operation) -> list[Operation]:
-        """Returns the operations that prove a queue with redelivery empty. `last` is its last operation."""
+    def _read_queue(self, operations: Sequence[Operation], nodes: Iterable[str | None]) -> Queue:
+        """Reads a queue's operations. If it redelivers, stricter rules decide when it was empty."""
+        queue = read_queue(operations)
+        if not self.at_least_once:
+            return queue
         drains = [op for op in queue.empty if op.f == "drain"]
         if self.last_dequeue_drains and not drains and not queue.abandoned:
-            return [op for op in queue.empty if op.invoked == last.invoked]
-        return drains
+            drains = [op for op in queue.empty if op.invoked == operations[-1].invoked]
+        return replace(queue, empty=drains, confirmed_until=_confirmed_until(queue, operations, nodes))
 
 
 def doubt_excuses(result: Result, history: History) -> Result:
@@ -145,12 +148,12 @@ def doubt_excuses(result: Result, history: History) -> Result:
         return result
     tally = _Tally()
     for operations in by_key(history.operations).values():
-        _find_lost(read_queue(operations), tally)
+        _classify_elements(read_queue(operations), tally)
     if "drain" not in timed_out:  # nobody tried to remove the elements that remain
         tally.unsettled = 0
     if tally.enqueued and (reason := _unknown_reason(tally)):
         result.verdict, result.reason = Verdict.UNKNOWN, reason
-    elif warnings := _excuses(tally):
+    elif warnings := _warnings(tally):
         result.details["warnings"] = [f"{text}." for text in warnings]
     return result
 
@@ -168,20 +171,23 @@ def _confirmed_until(queue: Queue, operations: Iterable[Operation], nodes: Itera
     for op in (*queue.empty, *rejected):
         latest[_node(op)] = max(op.invoked, latest.get(_node(op), -1))
     by_every_node = min((latest.get(node, -1) for node in nodes), default=-1)
-    return max([by_every_node, *(op.invoked for op in queue.empty if op.value)])
+    by_drain_with_elements = max((op.invoked for op in queue.empty if op.value), default=-1)
+    return max(by_every_node, by_drain_with_elements)
 
 
-def _excuses(tally: _Tally) -> list[str]:
-    texts = []
-    if tally.excused:
-        takers = "drains or dequeues" if tally.excused_by_drains else "dequeues"
-        texts.append(
-            f"{tally.excused:,} of {plural(tally.enqueued, 'acknowledged element')} never came out: either lost, "
-            f"or removed by {takers} that got no response"
-        )
+def _warnings(tally: _Tally) -> list[str]:
+    texts = [_describe_excused(tally)] if tally.excused else []
     if number := tally.unacknowledged:
         texts.append(f"{plural(number, 'received element')} counted as dequeued after an unanswered acknowledgement")
     return texts
+
+
+def _describe_excused(tally: _Tally) -> str:
+    takers = "drains or dequeues" if tally.excused_by_drains else "dequeues"
+    return (
+        f"{tally.excused:,} of {plural(tally.enqueued, 'acknowledged element')} never came out: either lost, "
+        f"or removed by {takers} that got no response"
+    )
 
 
 def _unknown_reason(tally: _Tally) -> str | None:
@@ -191,7 +197,7 @@ def _unknown_reason(tally: _Tally) -> str | None:
         remaining = plural(tally.unsettled, "acknowledged element")
         return f"{remaining} may remain: the queue was not emptied through every node since"
     if tally.excused_by_drains or tally.excused > max(FEW_EXCUSED, MAX_EXCUSED_SHARE * tally.enqueued):
-        return _excuses(tally)[0]
+        return _describe_excused(tally)
     return None
 
 
@@ -203,7 +209,10 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
         if op.f in ("enqueue", "push"):
             queue.enqueues[canonical(op.value)].append(op)
         elif op.f in (*REMOVALS, BATCH, "drain"):
-            _take(queue, op)
+            if op.outcome is EventType.INFO:
+                _add_indeterminate_removal(queue, op)
+            else:
+                _add_removal(queue, op)
         elif op.f == "abandon-delivery" and op.value is not None:
             queue.abandoned[canonical(op.value)].append(op)
     for takers in queue.taken.values():
@@ -211,18 +220,19 @@ def read_queue(operations: Iterable[Operation]) -> Queue:
     return queue
 
 
-def _take(queue: Queue, op: Operation) -> None:
-    """Adds a dequeue, a batch of dequeues or a drain to the queue's operations."""
-    if op.outcome is EventType.INFO:
-        if op.f not in REMOVALS:  # a batch or a drain
-            queue.unknown_drains.append(op)
-            received = op.completion.value if op.completion and isinstance(op.completion.value, list) else []
+def _add_indeterminate_removal(queue: Queue, op: Operation) -> None:
+    received = op.completion.value if op.completion else None
+    if op.f in (BATCH, "drain"):
+        queue.unknown_drains.append(op)
+        if isinstance(received, list):
             queue.unacknowledged |= dict.fromkeys(map(canonical, received), op)
-        elif op.completion is not None and op.completion.value is not None:
-            queue.unacknowledged[canonical(op.completion.value)] = op
-        else:
-            queue.unknown_dequeues.append(op)
-        return
+    elif received is None:
+        queue.unknown_dequeues.append(op)
+    else:  # only the acknowledgement got no response, so the dequeue cannot have removed another element
+        queue.unacknowledged[canonical(received)] = op
+
+
+def _add_removal(queue: Queue, op: Operation) -> None:
     if op.f == "drain" and not isinstance(op.value, list | tuple):
         raise ModelMismatch(op.invoked, "a drain must return a list of elements")
     elements: Sequence[Any] = []
@@ -241,27 +251,42 @@ def _check_dequeues(key: str | None, queue: Queue, findings: Findings, *, allow_
         if element not in queue.taken:
             _check_taken(key, queue.enqueues.get(element, []), [receiver], findings)
     for element, takers in queue.taken.items():
-        _check_taken(key, queue.enqueues.get(element, []), takers[:1] if allow_duplicates else takers, findings)
+        checked_takers = [takers[0]] if allow_duplicates else takers
+        _check_taken(key, queue.enqueues.get(element, []), checked_takers, findings)
 
 
-def _find_lost(queue: Queue, tally: _Tally) -> list[Missing]:
-    """Returns the missing elements that nothing excuses, and adds all elements to the tally."""
-    # Each list is a part of the previous one.
-    missing = _find_missing(queue, tally)
-    not_excused_by_dequeues = _without_dequeue(missing, queue)
+def _classify_elements(queue: Queue, tally: _Tally) -> list[Missing]:
+    """Counts a queue's elements in the tally, and returns the lost ones. The module docstring lists the cases."""
+    first_empty = SuffixMin(queue.empty, order_by=lambda op: op.invoked, minimize=lambda op: op.returned)
+    missing_elements = []
+    for enqueue in _count_and_find_undelivered(queue, tally):
+        if empty := first_empty.after(enqueue.returned):
+            missing_elements.append(Missing(enqueue, empty))
+        else:
+            tally.unsettled += 1
+
+    spare_dequeues = deque(sorted(op.invoked for op in queue.unknown_dequeues))
     first_unknown_drain = min((op.invoked for op in queue.unknown_drains), default=PENDING)
-    not_excused = [one for one in not_excused_by_dequeues if one.empty.returned < first_unknown_drain]
-    lost = [one for one in not_excused if one.enqueue.returned < queue.confirmed_until]
-    tally.excused += len(missing) - len(not_excused)
-    tally.excused_by_drains += len(not_excused_by_dequeues) - len(not_excused)
-    tally.unsettled += len(not_excused) - len(lost)
+    lost = []
+    # Each dequeue excuses one element. Taking the earliest deadline first excuses as many as possible.
+    for missing in sorted(missing_elements, key=lambda missing: missing.empty.returned):
+        deadline = missing.empty.returned
+        if spare_dequeues and spare_dequeues[0] < deadline:
+            spare_dequeues.popleft()
+            tally.excused += 1
+        elif first_unknown_drain <= deadline:
+            tally.excused += 1
+            tally.excused_by_drains += 1
+        elif missing.enqueue.returned >= queue.confirmed_until:
+            tally.unsettled += 1
+        else:
+            lost.append(missing)
     return lost
 
 
-def _find_missing(queue: Queue, tally: _Tally) -> list[Missing]:
-    """Returns the elements that never came out although the queue was found empty, and adds all to the tally."""
-    missing = []
-    empties = _EmptyObservations(queue.empty)
+def _count_and_find_undelivered(queue: Queue, tally: _Tally) -> list[Operation]:
+    """Counts the enqueues and dequeues, and returns the acknowledged enqueues that no dequeue matches."""
+    undelivered = []
     for element, enqueues in queue.enqueues.items():
         acknowledged = [op for op in enqueues if op.outcome is EventType.OK]
         dequeued = len(queue.taken.get(element, ()))
@@ -273,13 +298,8 @@ def _find_missing(queue: Queue, tally: _Tally) -> list[Missing]:
         tally.recovered += max(0, min(dequeued, len(enqueues)) - len(acknowledged))
         # If an element was enqueued several times, the last enqueues count as missing. They are the easiest to excuse,
         # so this may overlook a loss but never invents one.
-        for enqueue in sorted(acknowledged, key=lambda op: op.returned)[dequeued:]:
-            empty = empties.first_after(enqueue.returned)
-            if empty is None:
-                tally.unsettled += 1
-            else:
-                missing.append(Missing(enqueue, empty))
-    return missing
+        undelivered += sorted(acknowledged, key=lambda op: op.returned)[dequeued:]
+    return undelivered
 
 
 def _check_taken(
@@ -291,38 +311,6 @@ def _check_taken(
             continue
         sent = [op for op in enqueues if op.invoked < taker.returned]
         _report_extra_dequeue(findings, key, sent, takers[: number + 1])
-
-
-class _EmptyObservations:
-    """Finds the earliest-ending operation that began after a given event and found the queue empty."""
-
-    def __init__(self, empty: Sequence[Operation]) -> None:
-        self._latest_first = sorted(empty, key=lambda op: -op.invoked)
-        self._first_to_end = list(accumulate(self._latest_first, _first_to_return))
-        """At position i, the one that ended first among the i + 1 that began last."""
-
-    def first_after(self, index: int) -> Operation | None:
-        later_count = bisect_left(self._latest_first, -index, key=lambda op: -op.invoked)
-        return self._first_to_end[later_count - 1] if later_count else None
-
-
-def _first_to_return(one: Operation, other: Operation) -> Operation:
-    return other if other.returned < one.returned else one
-
-
-def _without_dequeue(missing: Sequence[Missing], queue: Queue) -> list[Missing]:
-    """Returns the missing elements that no indeterminate dequeue can have removed.
-
-    Any such dequeue suits an element if it was invoked before the queue was found empty. These sets are nested, so
-    serving the elements with the earliest deadline first excuses as many as possible (Hall's theorem)."""
-    invoked = sorted(op.invoked for op in queue.unknown_dequeues)
-    assigned, unexplained = 0, []
-    for one in sorted(missing, key=lambda one: one.empty.returned):
-        if assigned < len(invoked) and invoked[assigned] < one.empty.returned:
-            assigned += 1
-        else:
-            unexplained.append(one)
-    return unexplained
 
 
 def _report_lost(findings: Findings, queue: Queue, missing: Missing, lost: Counter[str | None], enqueued: int) -> None:

@@ -1,11 +1,13 @@
 """Checks that all watchers receive the same events in the same order, without gaps or duplicates.
 
-A watch returns `[index, value]` events after a given index, and may stop anywhere. A catch-up starts at the beginning
-and must include every write acknowledged before it. Values are unique.
+A watch returns the events after a given log index, and may stop anywhere. A catch-up starts at the beginning and must
+include every write acknowledged before it. Written values are unique. A response lists entries of three forms:
 
-A write may also be a list of `[key, value]` changes, where None deletes the key. It completes with those that changed
-something, which share one index, and their events are `[index, value, key]`. The event `[index, {"compacted": state}]`
-excuses the events before that index; `state` is None, or the values by key at that index. The anomalies:
+    [index, value]                  the event of a plain write
+    [index, value, key]             one change of a transaction; the value None deletes the key
+    [index, {"compacted": state}]   the events before this index are gone; `state` has the values by key, or is None
+
+A transaction is a write of a list of `[key, value]`. Its response lists the changes that had an effect. The anomalies:
 
 - told-twice, out-of-order: a response's indexes do not increase from the requested one.
 - different-events: two responses disagree about the value at an index.
@@ -33,6 +35,7 @@ from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import at, value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings
+from raftstorm.checkers.invariants.range_queries import PrefixMax
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
@@ -70,6 +73,10 @@ class Source(NamedTuple):
     change: Change
 
 
+class _Compaction(NamedTuple):
+    state: Mapping[str, Any] | None
+
+
 def is_compaction(received: Any) -> bool:
     return isinstance(received, dict) and COMPACTED in received
 
@@ -86,7 +93,7 @@ class WatchedEvents:
             feed = _Feed(key, operations, findings)
             feed.check()
             responses += len(feed.responses)
-            events += sum(map(len, feed.known.values()))
+            events += sum(map(len, feed.log.values()))
             caught_up += sum(op.f == "catch-up" for op in feed.responses)
         unknown = None
         if not caught_up:
@@ -111,23 +118,31 @@ class _Feed:
         self._key = key
         self._findings = findings
         self._writes = [op for op in operations if op.f == "write"]
-        self._put_by = {each.identity: op for op in self._writes for each in _requested(op) if not each.deletes}
+        self._write_of_put = {put.identity: op for op in self._writes for put in _requested_puts(op)}
         self._acknowledged_at: dict[int, Operation] = {}
         self._index_of: dict[int, int] = {}
-        """The log index of each write that is *placed*, which means that its index is known, by its invocation."""
+        """The log index of each write, by `op.invoked`. It comes from the write's response, or else from a watcher."""
         self.responses = [op for op in operations if op.f in WATCHES and op.outcome is EventType.OK]
-        self.known: dict[int, dict[Hashable, Source]] = {}
+        self.log: dict[int, dict[Hashable, Source]] = {}
         """For each log index, the first source of each of its changes, by the change's identity."""
 
     def check(self) -> None:
-        self._check_writes()
+        # Merge what the writers and the watchers saw into one log, `self.log`.
+        acknowledged = [op for op in self._writes if op.outcome is EventType.OK and op.log_index is not None]
+        for write in acknowledged:
+            self._merge_write(write)
+        self._check_write_order(acknowledged)
         for op in self.responses:
             self._check_order(op)
             for index, change in _events(op):
-                self._learn(index, Source(op, change))
-        indexes = sorted(self.known)
-        self._check_origin(indexes)
-        self._check_deletes(indexes)
+                self._merge_change(index, Source(op, change))
+
+        # Check that a write accounts for every change in that log.
+        indexes = sorted(self.log)
+        self._match_puts_to_writes(indexes)
+        self._match_deletes_to_writes(indexes)
+
+        # Compare each response with that log.
         compaction_indexes = {index for op in self.responses for index, _ in _compactions(op)}
         for op in self.responses:
             self._check_missing(op, indexes, compaction_indexes)
@@ -135,55 +150,57 @@ class _Feed:
                 if state is not None:
                     self._check_state(op, index, state, indexes)
 
-    def _check_writes(self) -> None:
-        """Checks that the indexes of writes respect real-time order."""
-        completed = [op for op in self._writes if op.outcome is EventType.OK and op.log_index is not None]
-        for op in completed:
-            self._index_of[op.invoked] = _index(op)
-            self._acknowledged_at.setdefault(_index(op), op)
-            for change in _made(op):
-                self._learn(_index(op), Source(op, change))
-        for op, highest in _highest_before(completed):
-            if _index(highest) >= _index(op):
-                self._report(
-                    "write-order",
+    def _merge_write(self, write: Operation) -> None:
+        index = _index(write)
+        self._index_of[write.invoked] = index
+        self._acknowledged_at.setdefault(index, write)
+        for change in _changes_made(write):
+            self._merge_change(index, Source(write, change))
+
+    def _check_write_order(self, acknowledged: Sequence[Operation]) -> None:
+        highest_write = PrefixMax(acknowledged, order_by=lambda op: op.returned, maximize=_index)
+        for op in acknowledged:
+            earlier = highest_write.before(op.invoked)
+            if earlier is not None and _index(earlier) >= _index(op):
+                text = (
                     f"{value(op.value)} was written at index {_index(op)}, by a write that began after the write of "
-                    f"{value(highest.value)}, at index {_index(highest)}, had been acknowledged",
-                    op,
-                    highest,
+                    f"{value(earlier.value)}, at index {_index(earlier)}, had been acknowledged"
                 )
+                self._report("write-order", text, op, earlier)
 
     def _check_order(self, op: Operation) -> None:
-        last, seen = _start_index(op), set[tuple[int, str | None]]()
-        for index, received, *key in op.value or ():
-            if is_compaction(received):
-                if index <= last + 1:
-                    self._report(
-                        "false-compaction",
-                        f"process {op.process}, watching {_start_text(op)} {_where(op)}, was refused index {last + 1} "
-                        f"{at(op.done_ns)}, although only the indexes before {index} had been compacted",
-                        op,
-                    )
-                last = max(last, index - 1)
+        """Checks that each entry of a response moves the watcher's position forward."""
+        start = position = _start_index(op)
+        received: set[tuple[int, str | None]] = set()
+        for index, entry in _entries(op):
+            if isinstance(entry, _Compaction):
+                self._check_compaction(op, oldest_index=index, refused_index=position + 1)
+                position = max(position, index - 1)
                 continue
-            change = Change(key[0] if key else None, received)
-            is_repeat = (index, change.key) in seen or index <= _start_index(op)
-            if is_repeat or index < last:
-                self._report(
-                    "told-twice" if is_repeat else "out-of-order",
-                    f"process {op.process}, watching {_start_text(op)}, received {change} of index {index} "
-                    f"{at(op.done_ns)}, after the event of index {last}",
-                    op,
+            is_repeat = (index, entry.key) in received or index <= start
+            if is_repeat or index < position:
+                text = (
+                    f"process {op.process}, watching {_start_text(op)}, received {entry} of index {index} "
+                    f"{at(op.done_ns)}, after the event of index {position}"
                 )
-            seen.add((index, change.key))
-            last = max(last, index)
+                self._report("told-twice" if is_repeat else "out-of-order", text, op)
+            received.add((index, entry.key))
+            position = max(position, index)
 
-    def _learn(self, index: int, source: Source) -> None:
+    def _check_compaction(self, op: Operation, oldest_index: int, refused_index: float) -> None:
+        if refused_index >= oldest_index:
+            text = (
+                f"process {op.process}, watching {_start_text(op)} {_where(op)}, was refused index {refused_index} "
+                f"{at(op.done_ns)}, although only the indexes before {oldest_index} had been compacted"
+            )
+            self._report("false-compaction", text, op)
+
+    def _merge_change(self, index: int, source: Source) -> None:
         """Records a change at an index, or reports that it conflicts with the changes that are known there."""
-        sources = self.known.setdefault(index, {})
+        sources = self.log.setdefault(index, {})
         if source.change.identity in sources:
             return
-        if not sources or self._share_a_write(index, [*(each.change for each in sources.values()), source.change]):
+        if not sources or self._share_a_write(index, {*sources, source.change.identity}):
             sources[source.change.identity] = source
             return
         first = next(iter(sources.values()))
@@ -195,125 +212,135 @@ class _Feed:
             source.operation,
         )
 
-    def _share_a_write(self, index: int, changes: Sequence[Change]) -> bool:
+    def _share_a_write(self, index: int, identities: set[Hashable]) -> bool:
         """Returns whether one write may have made all these changes at this index."""
-        identities = {change.identity for change in changes}
         writes = [self._acknowledged_at[index]] if index in self._acknowledged_at else self._writes
-        return any(identities <= {change.identity for change in _made(write)} for write in writes)
+        return any(identities <= {change.identity for change in _changes_made(write)} for write in writes)
 
-    def _check_origin(self, indexes: Sequence[int]) -> None:
-        """Checks that each put was written, once, and at the same index as the other puts of its write."""
-        first_index: dict[Hashable, int] = {}
+    def _match_puts_to_writes(self, indexes: Sequence[int]) -> None:
+        """Checks that each put was written, and only once. Records the indexes of writes that returned none."""
+        first_indexes: dict[Hashable, int] = {}
         for index in indexes:
-            for identity, source in self.known[index].items():
+            for identity, source in self.log[index].items():
                 if source.change.deletes:
                     continue
-                write = self._put_by.get(identity)
-                if write is None or write.outcome is EventType.FAIL:
-                    how = "which was never written" if write is None else "whose write certainly failed"
-                    self._report_invented(index, source, how, *([] if write is None else [write]))
-                elif (other := first_index.setdefault(identity, index)) != index:
-                    self._report(
-                        "written-twice",
-                        f"{source.change} is at index {other} and again at index {index}, but was written once",
-                        self.known[other][identity].operation,
-                        source.operation,
-                    )
+                write = self._write_of_put.get(identity)
+                first_index = first_indexes.setdefault(identity, index)
+                if write is None:
+                    self._report_invented(index, source, "which was never written")
+                elif write.outcome is EventType.FAIL:
+                    self._report_invented(index, source, "whose write certainly failed", write)
+                elif first_index != index:
+                    text = f"{source.change} is at index {first_index} and again at index {index}, but was written once"
+                    self._report("written-twice", text, self.log[first_index][identity].operation, source.operation)
                 elif write.invoked not in self._index_of:
-                    self._place(write, index, source)
+                    self._index_of[write.invoked] = index
+                    self._check_atomic(write, index, source)
 
-    def _place(self, write: Operation, index: int, source: Source) -> None:
-        """Records the index of a write from one of its puts. The other puts must be there too."""
-        self._index_of[write.invoked] = index
-        for change in _requested(write):
-            if not change.deletes and change.identity not in self.known[index]:
-                self._report(
-                    "split-transaction",
+    def _check_atomic(self, write: Operation, index: int, source: Source) -> None:
+        """Checks that all puts of a write are at the index where `source` shows one of them."""
+        for put in _requested_puts(write):
+            if put.identity not in self.log[index]:
+                text = (
                     f"index {index} has {source.change} according to {_describe_source(source.operation)}, but not "
-                    f"{change}, which process {write.process} wrote in the same transaction",
-                    write,
-                    source.operation,
+                    f"{put}, which process {write.process} wrote in the same transaction"
                 )
+                self._report("split-transaction", text, write, source.operation)
 
-    def _check_deletes(self, indexes: Sequence[int]) -> None:
+    def _match_deletes_to_writes(self, indexes: Sequence[int]) -> None:
         """Checks that each delete belongs to the write at its index, or else to a write that has no known index."""
-        placed = set(self._index_of.values())
-        deletes_left = self._unplaced_deletes()
+        indexes_of_writes = set(self._index_of.values())
+        deletes_left = self._deletes_without_index()
         for index in indexes:
-            for source in self.known[index].values():
-                if source.change.deletes and index not in placed:
+            for source in self.log[index].values():
+                if source.change.deletes and index not in indexes_of_writes:
                     deletes_left[source.change.key] -= 1
                     if deletes_left[source.change.key] < 0:
                         self._report_invented(index, source, "which no write accounts for")
 
-    def _unplaced_deletes(self) -> Counter[str | None]:
+    def _deletes_without_index(self) -> Counter[str | None]:
         """Counts, by key, the deletes that may have taken effect at an unknown index."""
-        unplaced = (op for op in self._writes if op.outcome is not EventType.FAIL and op.invoked not in self._index_of)
-        return Counter(change.key for op in unplaced for change in _made(op) if change.deletes)
+        counts = Counter[str | None]()
+        for write in self._writes:
+            if write.outcome is not EventType.FAIL and write.invoked not in self._index_of:
+                counts.update(change.key for change in _changes_made(write) if change.deletes)
+        return counts
 
     def _report_invented(self, index: int, source: Source, how: str, *writes: Operation) -> None:
         text = f"index {index} has {source.change} according to {_describe_source(source.operation)}, {how}"
         self._report("invented-event", text, source.operation, *writes)
 
     def _check_missing(self, op: Operation, indexes: Sequence[int], compaction_indexes: Collection[int]) -> None:
-        """Checks that a watch response contains every known event in its range, unless it was compacted.
-
-        A final catch-up watch must also contain every write acknowledged before it began.
-        """
+        """Checks that a watch response contains every known event in its range, unless it was compacted."""
         received: dict[int, set[Hashable]] = {}
         for index, change in _events(op):
             received.setdefault(index, set()).add(change.identity)
-        end = max(received, default=_start_index(op))
-        if op.f == "catch-up":
-            end = max([end, *(index for index, write in self._acknowledged_at.items() if write.returned < op.invoked)])
-        compacted_ranges = list(_compacted_ranges(op))
-        for index in indexes[bisect_right(indexes, _start_index(op)) : bisect_right(indexes, end)]:
-            sources, received_here = self.known[index], received.get(index, set())
-            missing = next((source for identity, source in sources.items() if identity not in received_here), None)
-            if missing is None or any(low < index < high for low, high in compacted_ranges):
+        for index in self._required_indexes(op, received, indexes):
+            missing = self._first_missing(index, received.get(index, set()))
+            if missing is None:
                 continue
-            if received_here - sources.keys():  # another event in its place has been reported as different-events
-                continue
-            if index in compaction_indexes:
-                kind, note = "missed-at-compaction", ". That was the oldest index left by a compaction"
-            else:
-                kind, note = ("split-transaction" if received_here else "missed-event"), ""
-            what = missing.change if missing.change.deletes else f"the write of {missing.change}"
-            self._report(
-                kind,
+            event = missing.change if missing.change.deletes else f"the write of {missing.change}"
+            text = (
                 f"process {op.process}, watching {_start_text(op)} {_where(op)}, received {_up_to(received)} "
-                f"{at(op.done_ns)}, but not {what} at index {index}, as {_describe_source(missing.operation)} "
-                f"shows{note}",
-                missing.operation,
-                op,
+                f"{at(op.done_ns)}, but not {event} at index {index}, as {_describe_source(missing.operation)} shows"
             )
+            if index in compaction_indexes:
+                text += ". That was the oldest index left by a compaction"
+                self._report("missed-at-compaction", text, missing.operation, op)
+            elif index in received:
+                self._report("split-transaction", text, missing.operation, op)
+            else:
+                self._report("missed-event", text, missing.operation, op)
+
+    def _required_indexes(self, op: Operation, received: Collection[int], indexes: Sequence[int]) -> Sequence[int]:
+        """Returns the indexes whose events a response must contain."""
+        start = _start_index(op)
+        end = max(received, default=start)
+        if op.f == "catch-up":
+            written_before = [index for index, write in self._acknowledged_at.items() if write.returned < op.invoked]
+            end = max([end, *written_before])
+        required = indexes[bisect_right(indexes, start) : bisect_right(indexes, end)]
+        for low, high in _compacted_ranges(op):
+            required = [index for index in required if not low < index < high]
+        return required
+
+    def _first_missing(self, index: int, received: set[Hashable]) -> Source | None:
+        sources = self.log[index]
+        if not received <= sources.keys():  # this has been reported as different-events
+            return None
+        return next((source for identity, source in sources.items() if identity not in received), None)
 
     def _check_state(self, op: Operation, index: int, state: Mapping[str, Any], indexes: Sequence[int]) -> None:
         """Checks each key's value at an index: it must be that of the last known change, or of a possible later one."""
-        latest = {  # a later change of a key replaces an earlier one
-            source.change.key: (earlier, source)
-            for earlier in indexes[: bisect_right(indexes, index)]
-            for source in self.known[earlier].values()
-        }
-        for key in sorted({*state, *(key for key in latest if key is not None)}):
-            found = Change(key, state.get(key))
-            since, source = latest.get(key, (BEGINNING, None))
-            if (source and source.change.identity == found.identity) or self._may_follow(found, since, index):
+        last_changes = self._last_changes(indexes[: bisect_right(indexes, index)])
+        for key in sorted({*state, *last_changes}):
+            observed = Change(key, state.get(key))
+            changed_at, source = last_changes.get(key, (BEGINNING, None))
+            is_last_change = source is not None and source.change.identity == observed.identity
+            if is_last_change or self._may_be_between(observed, changed_at, index):
                 continue
-            expected = f"its last change is {source.change} at index {since}" if source else "nothing had written that"
-            self._report(
-                "wrong-state",
-                f"after a compaction, process {op.process} found key {key} "
-                f"{'absent' if found.deletes else f'with {found}'} at index {index} {_where(op)}, but {expected}",
-                op,
-                *([source.operation] if source else []),
-            )
+            content = "absent" if observed.deletes else f"with {observed}"
+            text = f"after a compaction, process {op.process} found key {key} {content} at index {index} {_where(op)}"
+            if source is None:
+                self._report("wrong-state", f"{text}, but nothing had written that", op)
+            else:
+                text += f", but its last change is {source.change} at index {changed_at}"
+                self._report("wrong-state", text, op, source.operation)
 
-    def _may_follow(self, change: Change, since: float, until: int) -> bool:
+    def _last_changes(self, indexes: Sequence[int]) -> dict[str, tuple[int, Source]]:
+        """Returns the index and the source of each key's last change among these indexes."""
+        last_changes = {}
+        for index in indexes:
+            for source in self.log[index].values():
+                if source.change.key is not None:
+                    last_changes[source.change.key] = index, source
+        return last_changes
+
+    def _may_be_between(self, change: Change, since: float, until: int) -> bool:
         """Returns whether a change may have been made after the index `since`, and no later than `until`."""
         if change.deletes:
-            return self._unplaced_deletes()[change.key] > 0
-        write = self._put_by.get(change.identity)
+            return self._deletes_without_index()[change.key] > 0
+        write = self._write_of_put.get(change.identity)
         if write is None or write.outcome is EventType.FAIL:
             return False
         return write.invoked not in self._index_of or since < self._index_of[write.invoked] <= until
@@ -338,25 +365,31 @@ def _start_text(op: Operation) -> str:
     return "from the beginning" if _start_index(op) == BEGINNING else f"from index {_start_index(op)}"
 
 
-def _changes(written: Any) -> list[Change]:
+def _parse_changes(written: Any) -> list[Change]:
     if isinstance(written, list) and all(isinstance(step, list) and len(step) == 2 for step in written):
         return [Change(str(key), new) for key, new in written]
     return [Change(None, written)]
 
 
-def _requested(write: Operation) -> list[Change]:
-    return _changes(write.invoke.value)
+def _requested_puts(write: Operation) -> list[Change]:
+    return [change for change in _parse_changes(write.invoke.value) if not change.deletes]
 
 
-def _made(write: Operation) -> list[Change]:
+def _changes_made(write: Operation) -> list[Change]:
     """Returns the changes that a write made or, if its outcome is unknown, may have made."""
-    return _changes(write.value) if write.outcome is EventType.OK else _requested(write)
+    return _parse_changes(write.value) if write.outcome is EventType.OK else _parse_changes(write.invoke.value)
+
+
+def _entries(op: Operation) -> Iterator[tuple[int, Change | _Compaction]]:
+    for index, received, *key in op.value or ():
+        if is_compaction(received):
+            yield index, _Compaction(received[COMPACTED])
+        else:
+            yield index, Change(key[0] if key else None, received)
 
 
 def _events(op: Operation) -> Iterator[tuple[int, Change]]:
-    for index, received, *key in op.value or ():
-        if not is_compaction(received):
-            yield index, Change(key[0] if key else None, received)
+    return ((index, entry) for index, entry in _entries(op) if isinstance(entry, Change))
 
 
 def _compactions(op: Operation) -> Iterator[tuple[int, Mapping[str, Any] | None]]:
@@ -370,20 +403,6 @@ def _compacted_ranges(op: Operation) -> Iterator[tuple[float, int]]:
         if is_compaction(received):
             yield last, index
         last = index
-
-
-def _highest_before(writes: Sequence[Operation]) -> Iterator[tuple[Operation, Operation]]:
-    """Pairs each write with the highest-indexed write acknowledged before it began."""
-    ended = sorted(writes, key=lambda op: op.returned)
-    highest: Operation | None = None
-    position = 0
-    for op in sorted(writes, key=lambda op: op.invoked):
-        while position < len(ended) and ended[position].returned < op.invoked:
-            if highest is None or _index(ended[position]) > _index(highest):
-                highest = ended[position]
-            position += 1
-        if highest is not None:
-            yield op, highest
 
 
 def _describe_source(op: Operation) -> str:
