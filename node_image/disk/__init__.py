@@ -16,8 +16,8 @@ By default, it loses only what ext4 or XFS can lose. A *strict* failure may lose
 **After a failed sync** the data stays readable, but its pages count as clean, as in Linux. The next sync succeeds
 without writing them, and a power failure loses them unless they have been changed and synced again.
 
-This package knows nothing about Raft or any particular server. Reading order: `unsynced_changes` and `extents` (of one
-file), `namespace` (directory entries), `backing_store`, `volume` (all together, with crashes), `corruption`,
+This package knows nothing about Raft or any particular server. Reading order: `unsynced_changes`, `extents` and `node`
+(one file), `namespace` (directory entries), `backing_store`, `volume` (all together, with crashes), `corruption`,
 `crash_points` and `held_calls` (faults at one call), `filesystem` (FUSE requests and their faults), `control` (the
 control socket), `fuse` and `event_loop`, `__main__`. The script node_image/bin/node-disk is its client.
 """

@@ -55,7 +55,7 @@ class FolderStore:
                 if isinstance(change, Resize):
                     os.ftruncate(file, change.size)
                 elif isinstance(change, Hole):
-                    _punch(file, change)
+                    _punch_hole(file, change)
                 else:
                     _write_all(file, change.data, change.offset)
         except OSError as error:
@@ -79,10 +79,12 @@ class FolderStore:
         return f"{self._folder}/{inode}"
 
 
-def _punch(file: int, hole: Hole) -> None:
+def _punch_hole(file: int, hole: Hole) -> None:
     """Punches a hole into a file, or writes zeros if the real file system does not support that."""
     length = hole.end - hole.offset
-    if ctypes.CDLL(None).fallocate(file, _PUNCH_HOLE, ctypes.c_int64(hole.offset), ctypes.c_int64(length)) != 0:
+    libc = ctypes.CDLL(None)
+    status = libc.fallocate(file, _PUNCH_HOLE, ctypes.c_int64(hole.offset), ctypes.c_int64(length))
+    if status != 0:
         end = min(hole.end, os.fstat(file).st_size)
         for offset in range(hole.offset, end, len(_ZEROS)):
             _write_all(file, _ZEROS[: end - offset], offset)
@@ -90,5 +92,5 @@ def _punch(file: int, hole: Hole) -> None:
 
 def _write_all(file: int, data: bytes, offset: int) -> None:
     while data:
-        done = os.pwrite(file, data, offset)
-        data, offset = data[done:], offset + done
+        written = os.pwrite(file, data, offset)
+        data, offset = data[written:], offset + written

@@ -91,7 +91,7 @@ class Control:
             case "cut":
                 return await self._cut(**command)
             case "power":
-                self._disk.end_trigger()
+                self._disk.end_pending_cut()
                 self._disk.faults.off = False
                 return self._status()
             case "files":
@@ -103,14 +103,15 @@ class Control:
             case "repair":
                 return self._repair()
             case "begin":
-                self._disk.sync_delay_s, self._disk.occurrences = command["sync_delay_s"], Occurrences()
+                self._disk.sync_delay_s = command["sync_delay_s"]
+                self._disk.occurrences = Occurrences()
                 return {}
             case "points":
                 return {"points": self._disk.occurrences.to_json()}
             case "watch":
                 return await self._watch(**command)
             case "disturb":
-                return _describe(await self._disk.calls.disturb(**command))
+                return _describe_call(await self._disk.calls.disturb(**command))
             case other:
                 raise ValueError(f"unknown command {other!r}")
 
@@ -137,32 +138,40 @@ class Control:
     async def _watch(self, within_s: float, among: list[Any], not_among: list[Any], **fields: Any) -> dict[str, Any]:
         points = [read_point(**point) for point in among]
         other_than = {read_point(**point) for point in not_among}
-        return _describe(await self._disk.calls.watch(Watch(points=points, other_than=other_than, **fields), within_s))
+        return _describe_call(
+            await self._disk.calls.watch(Watch(points=points, other_than=other_than, **fields), within_s)
+        )
 
-    async def _cut(self, pid: int, seed: int, after: int | None, within_s: float, **how: Any) -> dict[str, Any]:
-        """Cuts the power, and reports what was lost. `how` holds `tear`, `strict` and `any_byte`."""
-        cut = PowerCut(pid, Random(seed), calls_left=after or 0, **how)
+    async def _cut(self, pid: int, seed: int, after: int | None, within_s: float, **options: Any) -> dict[str, Any]:
+        """Cuts the power, and reports what was lost. `options` are `tear`, `strict` and `any_byte` of `PowerCut`."""
+        cut = PowerCut(pid, Random(seed), calls_left=after or 0, **options)
+        response = {"semantics": "posix" if cut.strict else "linux"}
+        held_call = _describe_call(self._disk.calls.held)
+        waits_for_call = after is not None or cut.tear  # tearing has to wait for a sync
+        if waits_for_call:
+            outage, happened_at_call = await self._cut_later(cut, within_s)
+            return {**response, **_describe_outage(outage), **held_call, "at_work": happened_at_call}
+        outage = self._cut_now(cut)
+        return {**response, **_describe_outage(outage), **held_call}
+
+    def _cut_now(self, cut: PowerCut) -> Outage:
         held = self._disk.calls.held
-        report = _describe(held)
-        if after is not None or cut.tear:
-            outage, report["at_work"] = await self._cut_later(cut, within_s)
-        else:
-            cut.tear = held is not None and held.name == "sync" and cut.rng.random() < TORN_SYNC_PROBABILITY
-            outage = self._disk.lose_power(cut)
-        return {"semantics": "posix" if cut.strict else "linux", **_describe_outage(outage), **report}
+        if held is not None and held.name == "sync":
+            cut.tear = cut.rng.random() < TORN_SYNC_PROBABILITY
+        return self._disk.lose_power(cut)
 
     async def _cut_later(self, cut: PowerCut, within_s: float) -> tuple[Outage, bool]:
         """Cuts the power at a later call of the server, or at the timeout.
 
         Returns the outage, and True if it happened at a call."""
-        self._disk.end_trigger()
-        self._disk.trigger = cut
+        self._disk.end_pending_cut()
+        self._disk.pending_cut = cut
         await cut.fired.wait(within_s)
         if cut.outage is not None:
             return cut.outage, True
         if cut.fired.is_set:
             raise ValueError("the power failure was cancelled, or the server had ended")
-        self._disk.end_trigger()
+        self._disk.end_pending_cut()
         return self._disk.lose_power(cut), False
 
     def _repair(self) -> dict[str, Any]:
@@ -187,9 +196,10 @@ def _shortened(changes: list[Unsynced]) -> list[dict[str, str]]:
     """Limits a list of undone changes. Those of files that the server had removed are the first to be omitted."""
     if len(changes) > _MAX_REPORTED:
         removed = {change.path for change in changes if change.kind == "removing"}
-        changes = sorted(changes, key=lambda change: change.path in removed)
+        of_existing_files = [change for change in changes if change.path not in removed]
+        changes = of_existing_files + [change for change in changes if change.path in removed]
     return [change._asdict() for change in changes[:_MAX_REPORTED]]
 
 
-def _describe(call: Call | None) -> dict[str, Any]:
+def _describe_call(call: Call | None) -> dict[str, Any]:
     return {} if call is None else {"call": call.name, "path": call.path, "crash_point": call.point.to_json()}

@@ -31,8 +31,14 @@ MAX_TIMES: Final = 50
 _NUMBER: Final = re.compile(r"(?<![a-z])[0-9a-f]*\d[0-9a-f]*(?![a-z])|\d+")
 """This matches a hexadecimal number that is not part of a word, or else a run of digits."""
 _LONG_WORD: Final = re.compile(r"[A-Za-z#]{6,}")
-_READABLE: Final = re.compile(r"#?(?:[A-Z]+|(?:[a-z]{2,})?(?:[A-Z][a-z]{2,})*|[a-z]{3,}#[a-z]{3,})#?")
-"""This matches words in capitals, in lower case and in camel case, once their numbers are left out."""
+_READABLE: Final = re.compile(
+    r"#?(?:"
+    r"[A-Z]+"  # MANIFEST
+    r"|(?:[a-z]{2,})?(?:[A-Z][a-z]{2,})*"  # snapshot, currentEpoch, WiredTiger
+    r"|[a-z]{3,}#[a-z]{3,}"  # raft#log
+    r")#?"
+)
+"""A long word that does not match this, such as "xKqZbT", is taken to be random."""
 
 
 class Point(NamedTuple):
@@ -41,10 +47,11 @@ class Point(NamedTuple):
     unsynced: tuple[Unsynced, ...] = ()
 
     def is_at(self, wanted: Point) -> bool:
-        """Returns True if this point has all unsynced changes of `wanted`, and its call and path if it names a call."""
-        if wanted.call and (wanted.call, wanted.path) != (self.call, self.path):
+        """Returns True if this point matches the pattern `wanted`, which may omit the call or some unsynced changes."""
+        is_same_call = (wanted.call, wanted.path) == (self.call, self.path)
+        if wanted.call and not is_same_call:
             return False
-        return {*wanted.unsynced} <= {*self.unsynced}
+        return set(wanted.unsynced) <= set(self.unsynced)
 
     def to_json(self) -> dict[str, Any]:
         return {"call": self.call, "path": self.path, "unsynced": [change._asdict() for change in self.unsynced]}
@@ -79,7 +86,8 @@ def _generalize(change: Unsynced) -> Unsynced:
 def describe_call(volume: Volume, name: str, path: str) -> Call:
     # A write lists no unsynced changes, because writes are too frequent to examine the volume for each. Nothing is
     # missed: a crash at the next sync can lose everything that a crash at the write can.
-    return _describe_call(name, path, () if name == WRITE else tuple(volume.at_risk()))
+    at_risk = () if name == WRITE else tuple(volume.at_risk())
+    return _describe_call(name, path, at_risk)
 
 
 @lru_cache(maxsize=64)
@@ -112,6 +120,6 @@ class Occurrences:
         """Times are given as ages, because the harness may have another clock."""
         now = time.monotonic()
         return [
-            {"point": point.to_json(), "count": each.count, "ages_s": [round(now - at, 3) for at in each.times]}
-            for point, each in self._points.items()
+            {"point": point.to_json(), "count": tally.count, "ages_s": [round(now - at, 3) for at in tally.times]}
+            for point, tally in self._points.items()
         ]

@@ -16,7 +16,7 @@ class Extents:
 
     def __init__(self) -> None:
         self._edges: list[int] = []
-        """The sorted block numbers at which ranges begin and end, alternately."""
+        """The sorted block numbers at which ranges begin and end. [2, 5, 8, 9] holds the blocks 2, 3, 4 and 8."""
 
     def __iter__(self) -> Iterator[tuple[int, int]]:
         offsets = [edge * BLOCK_BYTES for edge in self._edges]
@@ -24,7 +24,8 @@ class Extents:
 
     @property
     def size_bytes(self) -> int:
-        return (sum(self._edges[1::2]) - sum(self._edges[::2])) * BLOCK_BYTES
+        begins, ends = self._edges[::2], self._edges[1::2]
+        return (sum(ends) - sum(begins)) * BLOCK_BYTES
 
     def covers(self, begin: int, end: int) -> bool:
         """Returns True if the set has every block that the byte range touches."""
@@ -47,10 +48,11 @@ class Extents:
         if first >= stop:
             return
         left, right = bisect_left(self._edges, first), bisect_right(self._edges, stop)
-        edges = []  # an end of the range needs an edge if the block beyond it is in the opposite state
-        if _is_inside(left) != present:
+        previous_block_present, next_block_present = _is_inside(left), _is_inside(right)
+        edges = []
+        if previous_block_present != present:
             edges.append(first)
-        if _is_inside(right) != present:
+        if next_block_present != present:
             edges.append(stop)
         self._edges[left:right] = edges
 

@@ -5,8 +5,9 @@ step, and requests that the kernel has already queued fail.
 
 The kernel caches nothing beyond one open of a file, so the next process sees the full effect of a crash or fault.
 
-A fault can wait for the server's calls in two ways. `FileSystem.trigger` is a power cut that is deferred for a number
-of calls. `FileSystem.calls` holds, stalls or fails one particular call (held_calls.py).
+A fault can wait for the server's calls in two ways. `FileSystem.pending_cut` cuts the power after a number of
+calls. `FileSystem.calls` holds, stalls or fails one particular call (held_calls.py). Both act within `_before_change`
+and `_attempt_sync`, so those two methods may wait, cut the power, or raise OSError.
 """
 
 from __future__ import annotations
@@ -21,13 +22,14 @@ from random import Random
 from typing import Final, NoReturn
 
 from . import fuse
-from .crash_points import WRITE, Occurrences, describe_call
+from .crash_points import WRITE, Call, Occurrences, describe_call
 from .event_loop import Event, sleep
 from .held_calls import HeldCalls
 from .namespace import Inode
+from .node import Node
 from .processes import kill_server
 from .unsynced_changes import Tear
-from .volume import ROOT, Node, Outage, Volume, fail_if, os_error
+from .volume import ROOT, Outage, Volume, fail_if, os_error
 
 PROBE_NAME: Final = b".raftstorm-probe"
 """A hidden, unstored file in the root. It is subject to the same faults as other files, so the harness can verify a
@@ -41,7 +43,7 @@ WRITE_BACK_AGE_S: Final = 30
 KEEP_SIZE, PUNCH_HOLE, ZERO_RANGE = 1, 2, 16
 RENAME_NOREPLACE, RENAME_EXCHANGE = 1, 2
 WRITE_THROUGH: Final = os.O_DIRECT | os.O_DSYNC
-"""The kernel follows a write to an O_SYNC or O_DSYNC file with a sync request, except for asynchronous direct I/O."""
+"""A write with both flags has to sync by itself, since the kernel sends no sync request for asynchronous direct I/O."""
 
 
 @dataclass
@@ -99,20 +101,19 @@ class FileSystem:
         """The speed of the healthy disk. A fault's delay comes on top."""
         self.calls = HeldCalls()
         self.occurrences = Occurrences()
-        self.trigger: PowerCut | None = None
-        """A deferred power cut that is waiting for the server's calls."""
+        self.pending_cut: PowerCut | None = None
         self.outage: Outage | None = None
         """The most recent power failure."""
         self.unsupported: dict[str, float] = {}
         """The calls that a real file system would have served, with the time at which each was last refused."""
         self._store_path = store_path
-        self._positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
+        self._recent_positions: deque[int] = deque(maxlen=WRITE_BACK_AGE_S + 1)
         """The volume's position (the number of its latest change) in each of the last seconds, oldest first."""
         self._rng = Random()
         self._handles: dict[int, _Handle] = {}
         self._last_handle = 0
         self._listings: dict[int, list[tuple[bytes, Inode, int]]] = {}
-        self._unreported: dict[Inode, int] = {}
+        self._unreported_errors: dict[Inode, int] = {}
         """The errors that no descriptor has received yet, and that new descriptors therefore inherit."""
 
     def lose_power(self, cut: PowerCut) -> Outage:
@@ -121,24 +122,24 @@ class FileSystem:
         self.faults.off = True
         self.calls.release_all()
         self._handles.clear()
-        self._unreported.clear()
+        self._unreported_errors.clear()
         self.outage = self.volume.lose_power(cut.rng, tear=cut.tear, strict=cut.strict, any_byte=cut.any_byte)
-        self.end_trigger(self.outage)
+        self.end_pending_cut(self.outage)
         return self.outage
 
-    def end_trigger(self, outage: Outage | None = None) -> None:
-        """Ends the wait of a pending power failure, if there is one."""
-        trigger, self.trigger = self.trigger, None
-        if trigger is not None:
-            trigger.outage = outage
-            trigger.fired.set()
+    def end_pending_cut(self, outage: Outage | None = None) -> None:
+        """Completes the pending power cut with an outage or, without one, cancels it."""
+        if self.pending_cut is not None:
+            self.pending_cut.outage = outage
+            self.pending_cut.fired.set()
+            self.pending_cut = None
 
     def write_back(self) -> None:
         """Stores old changes as Linux does, unless a fault or a trigger blocks the disk. Call it once a second."""
-        self._positions.append(self.volume.position)
+        self._recent_positions.append(self.volume.position)
         is_blocked = self.calls.held or self.calls.stalled or self.faults.sync_fails or self.faults.write_fails
-        if len(self._positions) > WRITE_BACK_AGE_S and not is_blocked:
-            self.volume.write_back(self._positions[0])
+        if len(self._recent_positions) > WRITE_BACK_AGE_S and not is_blocked:
+            self.volume.write_back(self._recent_positions[0])
 
     # Names
 
@@ -210,7 +211,7 @@ class FileSystem:
         if inode != PROBE:
             self.volume.opened(inode)
         self._last_handle += 1
-        self._handles[self._last_handle] = _Handle(inode, self._unreported.get(inode))
+        self._handles[self._last_handle] = _Handle(inode, self._unreported_errors.get(inode))
         return fuse.OPENED.pack(self._last_handle, fuse.OPEN_UNCACHED if inode == PROBE else 0)
 
     async def release(self, inode: Inode, handle: int) -> None:
@@ -256,12 +257,15 @@ class FileSystem:
 
     async def fallocate(self, inode: Inode, handle: int, offset: int, size: int, mode: int) -> None:
         fail_if(handle not in self._handles, errno.EIO)
-        needs_space = not mode & PUNCH_HOLE and self.volume.needs_space(inode, offset, size)
-        extends = not mode & KEEP_SIZE and offset + size > self.volume.node(inode).size
-        await self._before_change("truncate" if extends else WRITE, inode, needs_space=needs_space)
+        allocates = not mode & PUNCH_HOLE
+        may_extend = not mode & KEEP_SIZE
+        needs_space = allocates and self.volume.needs_space(inode, offset, size)
+        extends = may_extend and offset + size > self.volume.node(inode).size
+        call = "truncate" if extends else WRITE
+        await self._before_change(call, inode, needs_space=needs_space)
         if mode & (PUNCH_HOLE | ZERO_RANGE):
             self.volume.punch_hole(inode, offset, size)
-        if not mode & PUNCH_HOLE:
+        if allocates:
             self.volume.allocate(inode, offset, size)
         if extends:
             self.volume.resize(inode, offset + size)
@@ -334,9 +338,13 @@ class FileSystem:
             self._fail_writeback(inode, error)
         else:
             self.volume.sync_file(inode, data_only=bool(flags & fuse.SYNC_DATA_ONLY))
-        if error := opened.error:  # `_fail_writeback` has set it, just now or earlier
-            opened.error = None
-            self._unreported.pop(inode, None)
+        self._raise_writeback_error(opened)
+
+    def _raise_writeback_error(self, handle: _Handle) -> None:
+        """Raises the error of this or an earlier failed sync, unless the handle has already received it."""
+        if error := handle.error:
+            handle.error = None
+            self._unreported_errors.pop(handle.inode, None)
             raise os_error(error)
 
     async def fsyncdir(self, folder: Inode) -> None:
@@ -349,15 +357,19 @@ class FileSystem:
 
         Raises OSError if the power is off."""
         began = time.monotonic()
-        error = await self._admit("sync", inode)
-        if not error:
-            # As on a real disk, syncing a clean file takes no time. PostgreSQL syncs a thousand of them as it recovers.
-            work_s = self.sync_delay_s if self.sync_delay_s and self.volume.is_dirty(inode) else 0.0
-            if delay_s := work_s + self.faults.sync_s:
-                await self._delay_sync(delay_s)
-        if error or self.faults.sync_fails:
+        error = await self._intercept("sync", inode)
+        if error:
             self.syncs.failed += 1
-            return error or errno.EIO
+            return error
+        delay_s = self.faults.sync_s
+        # As on a real disk, syncing a clean file takes no time. PostgreSQL syncs a thousand of them as it recovers.
+        if self.sync_delay_s and self.volume.is_dirty(inode):
+            delay_s += self.sync_delay_s
+        if delay_s:
+            await self._delay_sync(delay_s)
+        if self.faults.sync_fails:
+            self.syncs.failed += 1
+            return errno.EIO
         self.syncs.count += 1
         self.syncs.slowest_s = max(self.syncs.slowest_s, time.monotonic() - began)
         return None
@@ -376,7 +388,7 @@ class FileSystem:
     def _fail_writeback(self, inode: Inode, error: int) -> None:
         """Fails to store a file's unsynced pages, and leaves the error for the next sync of each of its handles."""
         self.volume.fail_sync(inode)
-        self._unreported[inode] = error
+        self._unreported_errors[inode] = error
         for handle in self._handles.values():
             if handle.inode == inode:
                 handle.error = error
@@ -387,7 +399,7 @@ class FileSystem:
         self, call: str, inode: Inode, name: bytes | None = None, *, needs_space: bool = False
     ) -> None:
         """Raises OSError if a fault prevents a change, and otherwise updates the modification time."""
-        if error := await self._admit(call, inode, name):
+        if error := await self._intercept(call, inode, name):
             raise os_error(error)
         self._check_writable(needs_space=needs_space)
         self.volume.node(inode).mtime_ns = time.time_ns()
@@ -396,7 +408,7 @@ class FileSystem:
         fail_if(self.faults.off or self.faults.write_fails, errno.EIO)
         fail_if(needs_space and self.faults.no_space, errno.ENOSPC)
 
-    async def _admit(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
+    async def _intercept(self, name: str, inode: Inode, entry: bytes | None = None) -> int | None:
         """Records the call `name` on an inode, or on its directory `entry`, and lets waiting faults act on the call.
 
         Returns the errno with which it must fail, if any. Raises OSError if the power is off or fails meanwhile."""
@@ -406,24 +418,24 @@ class FileSystem:
         self._check_power_since(outage)
         call = describe_call(self.volume, name, self.volume.path(inode, entry))
         self.occurrences.add(call.point)
-        if self.trigger is None and not self.calls.is_armed:
+        if self.pending_cut is None and not self.calls.is_armed:
             return None
         error = await self.calls.admit(call)
-        if not error:
-            self._advance_trigger(syncing=name == "sync")
+        if self.pending_cut is not None and not error:
+            self._count_toward_cut(self.pending_cut, call)
         self._check_power_since(outage)
         return error
 
-    def _advance_trigger(self, *, syncing: bool) -> None:
-        """Counts one operation toward the pending power failure, and cuts the power when it is due."""
-        trigger = self.trigger
-        if trigger is None:
+    def _count_toward_cut(self, cut: PowerCut, call: Call) -> None:
+        """Counts a call toward the pending power cut, and cuts the power when it is due."""
+        if cut.tear:
+            is_tearable = call.name == "sync" and self.volume.can_tear()
+            if not is_tearable:
+                return
+        if cut.calls_left != 0:
+            cut.calls_left -= 1
             return
-        if trigger.tear and not (syncing and self.volume.can_tear()):  # only a sync that can be torn counts
-            return
-        if trigger.calls_left == 0:
-            try:
-                self.lose_power(trigger)
-            except ProcessLookupError:  # the server has already ended, which must not fail the current call
-                self.end_trigger()
-        trigger.calls_left -= 1
+        try:
+            self.lose_power(cut)
+        except ProcessLookupError:  # the server has already ended, which must not fail the current call
+            self.end_pending_cut()

@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 from .event_loop import EventLoop
 from .extents import BLOCK_BYTES
 from .namespace import Inode
-from .volume import Node
+from .node import Node
 
 MAX_WRITE_BYTES: Final = 1 << 20
 ATTRIBUTE_TIMEOUT_S: Final = 3600

@@ -1,7 +1,10 @@
 """Holds a server at one call until a fault has been injected, and stalls or fails single calls.
 
-While a call is held, so are all other changes and syncs. The fault therefore finds the disk exactly as the crash point
-describes it, however long the harness takes.
+The file system passes changes and syncs to `HeldCalls.admit`, where two things can happen to a call, in this order:
+
+1. If it matches a `watch`, it is *held*. All other changes and syncs wait too, so that a fault finds the disk exactly
+   as it was at that call, however long the harness takes.
+2. If `disturb` asks for it, the call fails or is *stalled*. A stalled call blocks no others, and ends at `end_stalls`.
 """
 
 from __future__ import annotations
@@ -75,7 +78,7 @@ class HeldCalls:
         """The number of calls that are stalled."""
         self._watches: list[Watch] = []
         self._disturbance: _Disturbance | None = None
-        self._released = Event()
+        self._release_requested = Event()
         """Set to ask the held call to continue."""
         self._hold_ended = Event()
         """Set once the held call has continued, which lets the other calls follow."""
@@ -96,7 +99,7 @@ class HeldCalls:
         if outcome != STALL and outcome not in ERRORS:
             raise ValueError(f"unknown outcome {outcome!r}")
         self._disturbance = disturbance = _Disturbance(outcome)
-        self._released.set()
+        self._release_requested.set()
         await disturbance.begun.wait(within_s)
         self._disturbance = None
         return disturbance.call
@@ -106,7 +109,7 @@ class HeldCalls:
         self._stall_ended = Event()
 
     def release_all(self) -> None:
-        self._released.set()
+        self._release_requested.set()
         self.end_stalls()
 
     @property
@@ -121,12 +124,16 @@ class HeldCalls:
 
     async def admit(self, call: Call) -> int | None:
         """Holds or stalls a call for as long as required. Returns the errno with which it must fail, if any."""
-        watch = self._fire_watch(call) if self._disturbance is None else None
-        if watch is not None and watch.hold:
-            await self._hold(call, watch)
-        disturbance, self._disturbance = self._disturbance, None
-        if disturbance is None:
+        if self._disturbance is None:
+            watch = self._fire_watch(call)
+            if watch is not None and watch.hold:
+                await self._hold(call, watch)
+        if self._disturbance is None:  # `disturb` may have set it during the hold
             return None
+        return await self._stall_or_fail(call, self._disturbance)
+
+    async def _stall_or_fail(self, call: Call, disturbance: _Disturbance) -> int | None:
+        self._disturbance = None
         disturbance.call = call
         disturbance.begun.set()
         if disturbance.outcome == STALL:
@@ -150,24 +157,30 @@ class HeldCalls:
         return None
 
     async def _hold(self, call: Call, watch: Watch) -> None:
-        self.held, self._released, self._hold_ended = call, Event(), Event()
-        deadline, was_running = time.monotonic() + MAX_HOLD_S, False
-        while not (self._released.is_set or watch.is_stopped or time.monotonic() > deadline):
-            # End the hold when the server is killed or paused, which takes effect only once its call has returned.
-            running = _is_running(watch.pid_file)
-            if was_running and not running:
-                break
-            was_running = running
-            await self._released.wait(POLL_INTERVAL_S)
+        self.held = call
+        self._release_requested, self._hold_ended = Event(), Event()
+        await self._wait_for_release(watch)
         self.held = None
         self._hold_ended.set()
+
+    async def _wait_for_release(self, watch: Watch) -> None:
+        deadline = time.monotonic() + MAX_HOLD_S
+        was_running = False
+        while time.monotonic() <= deadline:
+            if self._release_requested.is_set or watch.is_stopped:
+                return
+            if _is_running(watch.pid_file):
+                was_running = True
+            elif was_running:  # a kill or a pause takes effect only once the server's call has returned
+                return
+            await self._release_requested.wait(POLL_INTERVAL_S)
 
 
 def _is_running(pid_file: str) -> bool:
     """Returns whether the server exists, and has been neither killed nor paused."""
     try:
-        tasks = Path(f"/proc/{int(Path(pid_file).read_text().split()[0])}/task")
-        statuses = [_read_status(task) for task in tasks.iterdir()]
+        pid = int(Path(pid_file).read_text().split()[0])
+        statuses = [_read_status(task) for task in Path(f"/proc/{pid}/task").iterdir()]
     except (OSError, ValueError, IndexError):
         return False
     statuses = [status for status in statuses if status]
@@ -175,7 +188,9 @@ def _is_running(pid_file: str) -> bool:
 
 
 def _is_killed_or_stopped(status: dict[str, str]) -> bool:
-    return status["State"][0] in "TZ" or bool(int(status["ShdPnd"], 16) & _KILL_OR_STOP)
+    is_stopped_or_zombie = status["State"].startswith(("T", "Z"))
+    pending_signals = int(status["ShdPnd"], 16)
+    return is_stopped_or_zombie or bool(pending_signals & _KILL_OR_STOP)
 
 
 def _read_status(task: Path) -> dict[str, str]:

@@ -69,7 +69,7 @@ class ChangeIndex:
         """How many changes of the list are in the index."""
         self._writes: dict[int, list[int]] = {}
         """For each chunk of the file, the list indexes of the writes that touch it."""
-        self._others: list[int] = []
+        self._resizes_and_holes: list[int] = []
         """The list indexes of truncations and holes, which any read must consider."""
 
     def find(self, changes: Sequence[Change], begin: int, end: int) -> list[Change]:
@@ -79,10 +79,10 @@ class ChangeIndex:
                 for chunk in _chunks(change.offset, change.end):
                     self._writes.setdefault(chunk, []).append(index)
             else:
-                self._others.append(index)
+                self._resizes_and_holes.append(index)
         self._indexed = len(changes)
         indexes = {index for chunk in _chunks(begin, end) for index in self._writes.get(chunk, ())}
-        return [changes[index] for index in sorted(indexes.union(self._others))]
+        return [changes[index] for index in sorted(indexes.union(self._resizes_and_holes))]
 
 
 def _chunks(begin: int, end: int) -> range:
@@ -105,19 +105,22 @@ def size_after(size: int, changes: Iterable[Change]) -> int:
 
 def has_unwritten_bytes(size: int, changes: Sequence[Change]) -> bool:
     """Returns True if the changes extend a file of `size` bytes by a range that they do not write."""
-    final_size = size_after(size, changes)
-    written: list[tuple[int, int]] = []
-    limit = final_size  # the smallest size that the file has after the change in question
+    gapless_until = 0
+    for begin, end in sorted(_ranges_with_data(size, changes)):
+        if begin <= gapless_until:
+            gapless_until = max(gapless_until, end)
+    return gapless_until < size_after(size, changes)
+
+
+def _ranges_with_data(size: int, changes: Sequence[Change]) -> Iterator[tuple[int, int]]:
+    """Yields the byte ranges of the writes and of the original content, cut short by any later truncation."""
+    smallest_later_size = size_after(size, changes)
     for change in reversed(changes):
         if isinstance(change, Resize):
-            limit = min(limit, change.size)
+            smallest_later_size = min(smallest_later_size, change.size)
         elif isinstance(change, Write):
-            written.append((change.offset, min(change.end, limit)))
-    filled = min(size, limit)  # the length of the prefix that has no gap
-    for begin, end in sorted(written):
-        if begin <= filled:
-            filled = max(filled, end)
-    return filled < final_size
+            yield change.offset, min(change.end, smallest_later_size)
+    yield 0, min(size, smallest_later_size)
 
 
 def settled_after(settled: int, changes: Sequence[Change]) -> int:
@@ -172,7 +175,8 @@ def torn(
     index, write = _tearable_writes(changes, size)[-1]
     earlier = changes[:index]
     lengths = _tear_lengths(write, size_after(size, earlier), any_byte)
-    if tear != "sector" and rng.random() >= GAP_PROBABILITY and lengths:
+    lacks_sector = tear == "sector" or rng.random() < GAP_PROBABILITY
+    if lengths and not lacks_sector:
         return [*earlier, lengths.cut(write, rng)]
     pieces = [piece for _, piece in split(write)]
     del pieces[rng.randrange(len(pieces))]
@@ -218,12 +222,17 @@ def _tear_lengths(write: Write, size: int, any_byte: bool) -> _TearLengths:
     Existing content is overwritten in whole sectors. The stored size of a growing file moves to the end of a page
     or of a write: see ext4's `mpage_map_and_submit_extent` and XFS's `xfs_new_eof`. POSIX allows any size."""
     overwritten = min(max(size - write.offset, 0), len(write.data))
-    sectors = range(SECTOR_BYTES - write.offset % SECTOR_BYTES, overwritten, SECTOR_BYTES)
+    sectors = _aligned_lengths(write, SECTOR_BYTES, below=overwritten)
     if any_byte:
         return _TearLengths(sectors, range(max(overwritten, 1), len(write.data)))
     at_old_end = [overwritten] if 0 < overwritten < len(write.data) else []
-    pages = range(PAGE_BYTES - write.offset % PAGE_BYTES, len(write.data), PAGE_BYTES)
-    return _TearLengths(sectors, [*at_old_end, *(length for length in pages if length > overwritten)])
+    pages = _aligned_lengths(write, PAGE_BYTES, below=len(write.data))
+    return _TearLengths(sectors, at_old_end + [length for length in pages if length > overwritten])
+
+
+def _aligned_lengths(write: Write, unit_bytes: int, *, below: int) -> range:
+    """Returns the lengths that end at a boundary. For sectors and a write at offset 500, those are 12, 524, ..."""
+    return range(unit_bytes - write.offset % unit_bytes, below, unit_bytes)
 
 
 def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> list[Change]:
@@ -232,11 +241,7 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
     A lost sector reads as before, or as zeros if it is new. A sector written several times may keep any of its
     versions.
     """
-    write_counts = Counter(sector for change in changes if isinstance(change, Write) for sector, _ in split(change))
-    writes_to_keep = {
-        sector: rng.randrange(count) if rng.random() < PER_SECTOR_LOSS_PROBABILITY else count
-        for sector, count in write_counts.items()
-    }
+    writes_to_keep = _choose_writes_to_keep(changes, rng)
     surviving: list[Change] = []
     for change in changes:
         size = size_after(size, [change])
@@ -249,6 +254,16 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
                 writes_to_keep[sector] -= 1
                 surviving.append(piece)
     return surviving
+
+
+def _choose_writes_to_keep(changes: Sequence[Change], rng: Random) -> Counter[int]:
+    """Chooses how many of the writes to each sector reach the disk, counting from the first."""
+    writes = [change for change in changes if isinstance(change, Write)]
+    counts = Counter(sector for write in writes for sector, _ in split(write))
+    for sector in counts:
+        if rng.random() < PER_SECTOR_LOSS_PROBABILITY:
+            counts[sector] = rng.randrange(counts[sector])
+    return counts
 
 
 def split(write: Write, unit_bytes: int = SECTOR_BYTES) -> Iterator[tuple[int, Write]]:

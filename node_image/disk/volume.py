@@ -4,7 +4,8 @@ It does no I/O except through its store. Errors are OSErrors with the errno that
 
 All changes are numbered in one sequence, which models the journal of ext4 or XFS. A change's number is its *position*.
 Those file systems commit their whole journal whenever a sync has to store metadata, such as a new file size. A power
-failure therefore keeps all metadata up to the last committed position, unless it is strict (see the package docstring).
+failure therefore keeps all metadata up to the last committed position, unless it is *strict*. A strict failure may lose
+anything that POSIX does not guarantee, so it keeps a creation, rename or removal for sure only after a directory sync.
 """
 
 from __future__ import annotations
@@ -12,85 +13,24 @@ from __future__ import annotations
 import errno
 import os
 import stat
-from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
 from random import Random
 from typing import Final, NamedTuple
 
 from .backing_store import Store
-from .extents import BLOCK_BYTES, Extents
+from .extents import BLOCK_BYTES
 from .namespace import Inode, Name, Namespace, Step
-from .unsynced_changes import (
-    Change,
-    ChangeIndex,
-    Hole,
-    Resize,
-    Tear,
-    Write,
-    can_tear,
-    has_unwritten_bytes,
-    overlay,
-    settled_after,
-    size_after,
-    split,
-    survivors,
-    torn,
-    written_bytes,
-)
+from .node import MAX_FILE_BYTES, Loss, Node
+from .unsynced_changes import Change, Hole, Resize, Tear, Write, can_tear, settled_after, size_after, split
 
 ROOT: Final[Inode] = 1
-MAX_FILE_BYTES: Final = (1 << 44) - BLOCK_BYTES
-"""This is the limit of ext4."""
 MAX_DIRTY_BYTES: Final = 64 << 20
 """When unsynced changes take more memory, the files that have waited longest are written back."""
 CHANGE_OVERHEAD_BYTES: Final = 200
 MAX_JOURNAL_STEPS: Final = 4096
 MAX_REMOVED_BYTES: Final = 256 << 20
 """Beyond these two limits, old changes of names become durable even for a strict power failure."""
-
-
-@dataclass
-class Node:
-    """A file or directory. `mode` includes the file type. A power failure never loses owner, mode or times."""
-
-    mode: int
-    uid: int = 0
-    gid: int = 0
-    mtime_ns: int = 0
-    size: int = 0
-    """The size including unsynced changes."""
-    changes: list[Change] = field(default_factory=list)
-    """The changes since the last sync or write-back."""
-    index: ChangeIndex | None = None
-    """An index of `changes`, which the first read creates."""
-    dirty_bytes: int = 0
-    """The memory that the changes take."""
-    stored_size: int = 0
-    """The durable size."""
-    stored: Extents = field(default_factory=Extents)
-    """The blocks that have durable data. Storing data in any other block changes the file's metadata."""
-    changed_at: int = 0
-    """The position of the latest change that fsync has to store: of data, names or attributes."""
-    allocated_at: int = 0
-    """The position of its creation or of its latest fallocate, which even fdatasync has to store."""
-    settled: int = 0
-    """The number of bytes that were durable before the last sync that extended the file."""
-    opened: int = 0
-    """The number of open handles."""
-    cached_only: dict[int, Write] = field(default_factory=dict)
-    """The writes of failed syncs, by page. They are readable, but no sync stores them until their page changes."""
-    allocated: Extents = field(default_factory=Extents)
-    """The blocks that can be written while the disk is full."""
-    target: bytes = b""
-    """The target of a symbolic link."""
-
-    @property
-    def is_folder(self) -> bool:
-        return stat.S_ISDIR(self.mode)
-
-    def mark_dirty(self, pages: Iterable[int]) -> None:
-        """Turns the `cached_only` writes of these pages into unsynced changes again, for the next sync to store."""
-        self.changes += [self.cached_only.pop(page) for page in pages if page in self.cached_only]
 
 
 class DurableFile(NamedTuple):
@@ -100,16 +40,6 @@ class DurableFile(NamedTuple):
     inode: Inode
     size: int
     settled: int
-
-
-class Loss(NamedTuple):
-    """How much of one file's unsynced data a power failure lost and kept."""
-
-    path: str
-    lost_bytes: int
-    kept_bytes: int
-    left_zeros: bool = False
-    """True if the file has grown by data that was lost."""
 
 
 class Unsynced(NamedTuple):
@@ -147,10 +77,10 @@ class Volume:
         """The position of the latest change."""
         self._committed = 0
         """The position up to which ext4 or XFS would have committed their journal."""
-        self._dirty: dict[Inode, int] = {}
+        self._dirty_since: dict[Inode, int] = {}
         """The position of each file's first unsynced change. The file that has waited longest comes first."""
         self._dirty_bytes = 0
-        self._paths: dict[Inode, str] = {}
+        self._path_cache: dict[Inode, str] = {}
         """The paths that were looked up since a name last changed."""
 
     # Names
@@ -227,7 +157,7 @@ class Volume:
                 if touched is not None:
                     self._nodes[touched].changed_at = self.position
         self._names.change(Step(names, self.position))
-        self._paths.clear()
+        self._path_cache.clear()
         if len(self._names.journal) > MAX_JOURNAL_STEPS:
             self._sync_names(MAX_JOURNAL_STEPS // 2)
 
@@ -254,12 +184,7 @@ class Volume:
         content = bytearray(max(0, min(size, node.size - offset)))
         durable = self.store.read(inode, offset, len(content))
         content[: len(durable)] = durable
-        if node.changes:
-            node.index = node.index or ChangeIndex()
-            overlay(content, offset, node.index.find(node.changes, offset, offset + len(content)))
-        if node.cached_only:
-            pages = range(offset // BLOCK_BYTES, (offset + len(content)) // BLOCK_BYTES + 1)
-            overlay(content, offset, (node.cached_only[page] for page in pages if page in node.cached_only))
+        node.overlay_unstored(content, offset)
         return bytes(content)
 
     def write(self, inode: Inode, offset: int, data: bytes) -> None:
@@ -268,7 +193,7 @@ class Volume:
         if node.cached_only:
             node.mark_dirty(page for page, _ in split(Write(offset, data), BLOCK_BYTES))
         node.allocated.add(offset, end)
-        self._change(inode, node, Write(offset, data, self.touch(node)), max(node.size, end), len(data))
+        self._add_change(inode, node, Write(offset, data, self.touch(node)), max(node.size, end), len(data))
 
     def resize(self, inode: Inode, size: int) -> None:
         node = self.node(inode)
@@ -276,7 +201,7 @@ class Volume:
         if size < node.size:
             node.allocated.remove(size, MAX_FILE_BYTES)
             node.mark_dirty([page for page, write in node.cached_only.items() if write.end > size])
-        self._change(inode, node, Resize(size, self.touch(node)), size)
+        self._add_change(inode, node, Resize(size, self.touch(node)), size)
 
     def needs_space(self, inode: Inode, offset: int, size: int) -> bool:
         return not self.node(inode).allocated.covers(offset, offset + size)
@@ -294,21 +219,23 @@ class Volume:
         if offset < node.size:
             pages = [page for page, write in node.cached_only.items() if offset < write.end and write.offset < end]
             node.mark_dirty(pages)
-            self._change(inode, node, Hole(offset, end, self.touch(node)), node.size)
+            self._add_change(inode, node, Hole(offset, end, self.touch(node)), node.size)
 
-    def _change(self, inode: Inode, node: Node, change: Change, size: int, data_bytes: int = 0) -> None:
-        """Records an unsynced change, after which the file has this size."""
-        if size and not node.size and not node.changes:
+    def _add_change(self, inode: Inode, node: Node, change: Change, size: int, data_bytes: int = 0) -> None:
+        """Records an unsynced change, after which the file has this size. Writes files back if memory runs out."""
+        was_empty = node.size == 0 and not node.changes
+        if was_empty and size > 0:
             self._risks[inode] = "new data"
         if size < node.size:
             self._risks.setdefault(inode, "truncation")
         node.changes.append(change)
         node.size = size
-        self._dirty.setdefault(inode, change.at)
+        self._dirty_since.setdefault(inode, change.at)
         node.dirty_bytes += data_bytes + CHANGE_OVERHEAD_BYTES
         self._dirty_bytes += data_bytes + CHANGE_OVERHEAD_BYTES
         while self._dirty_bytes > MAX_DIRTY_BYTES:
-            self._flush(next(iter(self._dirty)))
+            longest_waiting = next(iter(self._dirty_since))
+            self._flush(longest_waiting)
 
     # Durability
 
@@ -331,7 +258,7 @@ class Volume:
 
     def write_back(self, until: int) -> None:
         """Stores the files whose first unsynced change is at or before a position, and commits the journal that far."""
-        for inode in [inode for inode, since in self._dirty.items() if since <= until]:
+        for inode in [inode for inode, since in self._dirty_since.items() if since <= until]:
             self._flush(inode)
         self._committed = max(self._committed, until)
         # A removed file takes space for as long as a power failure can bring it back.
@@ -359,39 +286,18 @@ class Volume:
     def _store(self, inode: Inode, node: Node, changes: Sequence[Change]) -> list[Change]:
         """Makes changes durable, and returns those that have changed the file's size or blocks."""
         self.store.apply(inode, changes)
-        layout_changes: list[Change] = []
-        for change in changes:
-            if isinstance(change, Write):
-                end = change.end
-                size = max(node.stored_size, end)
-                changes_blocks = node.stored.add(change.offset, end)
-            elif isinstance(change, Hole):
-                size, changes_blocks = node.stored_size, True
-                node.stored.remove(change.offset, change.end)
-            else:
-                size, changes_blocks = change.size, False
-                node.stored.remove(size, MAX_FILE_BYTES)
-            if changes_blocks or size != node.stored_size:
-                layout_changes.append(change)
-            node.stored_size = size
-        return layout_changes
+        return [change for change in changes if node.record_stored(change)]
 
     def _forget_changes(self, inode: Inode, node: Node) -> None:
         self._dirty_bytes -= node.dirty_bytes
         node.changes, node.index, node.dirty_bytes = [], None, 0
-        self._dirty.pop(inode, None)
+        self._dirty_since.pop(inode, None)
         self._risks.pop(inode, None)
 
     def fail_sync(self, inode: Inode) -> None:
         """Marks a file's unsynced pages as clean without storing them. The next sync stores only the file's size."""
         node = self.node(inode)
-        written: dict[int, list[Write]] = {}
-        for change in node.changes:
-            if isinstance(change, Write):
-                for page, piece in split(change, BLOCK_BYTES):
-                    written.setdefault(page, []).append(piece)
-        for page, pieces in written.items():
-            begin, end = min(piece.offset for piece in pieces), max(piece.end for piece in pieces)
+        for page, (begin, end) in node.unsynced_ranges().items():
             if data := self.read(inode, begin, end - begin):
                 node.cached_only[page] = Write(begin, data)
         node.changes = [change for change in node.changes if not isinstance(change, Write)]
@@ -399,39 +305,49 @@ class Volume:
         if size_after(node.stored_size, node.changes) != node.size:
             node.changes.append(Resize(node.size, self.touch(node)))
 
+    # Power failure
+
     def can_tear(self) -> bool:
         """Returns True if some unsynced write can be torn."""
-        return any(can_tear(self._nodes[inode].changes, self._nodes[inode].stored_size) for inode in self._dirty)
+        return any(can_tear(self._nodes[inode].changes, self._nodes[inode].stored_size) for inode in self._dirty_since)
 
     def lose_power(self, rng: Random, *, tear: Tear = False, strict: bool = False, any_byte: bool = False) -> Outage:
         """Discards a random part of what is unsynced. With `tear`, each file's last write is torn where possible.
 
         With `strict` or `any_byte`, an append may be cut at any byte rather than at a page boundary."""
         paths = self.paths()
-        unsynced = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
-        kept = {inode: _choose_survivors(node, rng, tear, strict or any_byte) for inode, node in unsynced.items()}
-        losses: list[Loss] = []
-        layout_changes: list[Change] = []
-        for inode, node in unsynced.items():
-            losses.append(_describe_loss(paths.get(inode, f"inode {inode}"), node, kept[inode]))
-            layout_changes += self._store(inode, node, kept[inode])
-
-        kept_steps, journal_end = self._choose_journal_prefix(rng, layout_changes, strict=strict)
-        for inode, node in unsynced.items():
-            self._discard_changes(inode, node, kept[inode], journal_end)
-        lost_steps = self._names.lose_power(kept_steps)
+        survivors = {
+            inode: node.choose_survivors(rng, tear, any_byte=strict or any_byte)
+            for inode, node in self._nodes.items()
+            if node.changes or node.cached_only
+        }
+        losses = list(self._describe_losses(survivors, paths))
+        lost_steps = self._keep_only(survivors, rng, strict=strict)
         outage = Outage(
-            files=[loss for loss in losses if loss.lost_bytes or loss.kept_bytes],
-            names=[_describe(step, paths) for step in lost_steps],
-            only_under_posix=[_describe(step, paths) for step in lost_steps if step.at <= self._committed],
+            files=losses,
+            names=[_describe_step(step, paths) for step in lost_steps],
+            only_under_posix=[_describe_step(step, paths) for step in lost_steps if step.at <= self._committed],
         )
-
-        self._paths.clear()
-        self._committed = self.position
-        for node in self._nodes.values():
-            node.opened = 0
-        self.collect_garbage()
+        self._remount()
         return outage
+
+    def _describe_losses(self, survivors: dict[Inode, list[Change]], paths: dict[Inode, str]) -> Iterator[Loss]:
+        for inode, changes in survivors.items():
+            loss = self._nodes[inode].describe_loss(paths.get(inode, f"inode {inode}"), changes)
+            if loss.lost_bytes or loss.kept_bytes:
+                yield loss
+
+    def _keep_only(self, survivors: dict[Inode, list[Change]], rng: Random, *, strict: bool) -> list[Step]:
+        """Stores the surviving data and a random prefix of the journal. Returns the lost changes of names."""
+        layout_changes: list[Change] = []
+        for inode, changes in survivors.items():
+            layout_changes += self._store(inode, self._nodes[inode], changes)
+        kept_steps, journal_end = self._choose_journal_prefix(rng, layout_changes, strict=strict)
+        for inode, changes in survivors.items():
+            last_stored = max((change.at for change in changes), default=0)
+            self._replay_journal(inode, after=last_stored, until=journal_end)
+            self._revert_to_stored(inode)
+        return self._names.lose_power(kept_steps)
 
     def _choose_journal_prefix(self, rng: Random, layout_changes: Sequence[Change], *, strict: bool) -> tuple[int, int]:
         """Returns how many changes of names survive, and the position up to which all metadata survives.
@@ -444,18 +360,27 @@ class Volume:
         kept_steps = rng.randint(self._names.steps_until(committed), len(journal))
         return kept_steps, max([committed, *(step.at for step in journal[:kept_steps])])
 
-    def _discard_changes(self, inode: Inode, node: Node, surviving: Sequence[Change], journal_end: int) -> None:
-        """Discards the changes after the `surviving` ones, which have already been stored.
+    def _replay_journal(self, inode: Inode, *, after: int, until: int) -> None:
+        """Stores a file's resizes and holes between two positions. The journal holds these, but no writes."""
+        node = self._nodes[inode]
+        metadata_changes = [change for change in node.changes if not isinstance(change, Write)]
+        self._store(inode, node, [change for change in metadata_changes if after < change.at <= until])
 
-        Resizes and holes up to `journal_end` are stored too, because they are metadata that the journal has kept."""
-        last = max((change.at for change in surviving), default=0)
-        journaled = [each for each in node.changes if last < each.at <= journal_end and not isinstance(each, Write)]
-        self._store(inode, node, journaled)
+    def _revert_to_stored(self, inode: Inode) -> None:
+        node = self._nodes[inode]
         node.cached_only.clear()
         self._forget_changes(inode, node)
-        node.size, node.settled = node.stored_size, 0
+        node.size = node.stored_size
+        node.settled = 0
         for begin, end in node.stored:  # a truncation may have been undone
             node.allocated.add(begin, end)
+
+    def _remount(self) -> None:
+        self._path_cache.clear()
+        self._committed = self.position
+        for node in self._nodes.values():
+            node.opened = 0
+        self.collect_garbage()
 
     # Inspection and cleanup
 
@@ -463,9 +388,9 @@ class Volume:
         """Returns the path of an inode, or of the entry `name` in it."""
         if name is not None:
             return self._find_path(inode, [name])
-        if inode not in self._paths:
-            self._paths[inode] = self._find_path(inode, [])
-        return self._paths[inode]
+        if inode not in self._path_cache:
+            self._path_cache[inode] = self._find_path(inode, [])
+        return self._path_cache[inode]
 
     def _find_path(self, inode: Inode, parts: list[bytes]) -> str:
         """Walks up to the root, appending each name to `parts`, which holds the path in reverse."""
@@ -482,7 +407,7 @@ class Volume:
         if risks or not self._names.journal:
             return risks
         step = self._names.journal[-1]
-        return [_describe(step, {folder: self.path(folder) for (folder, _), _ in step.names})]
+        return [_describe_step(step, {folder: self.path(folder) for (folder, _), _ in step.names})]
 
     def paths(self) -> dict[Inode, str]:
         """Returns the path of every linked inode. An inode with several names gets the last one."""
@@ -515,16 +440,20 @@ class Volume:
 
     def closed(self, inode: Inode) -> None:
         """Releases a handle, unless a power failure has lost the file."""
-        if (node := self._nodes.get(inode)) is not None and node.opened:
-            node.opened -= 1
-            if not node.opened and inode != ROOT and inode not in self._names.links:
-                self.collect_garbage()
+        node = self._nodes.get(inode)
+        if node is None or node.opened == 0:
+            return
+        node.opened -= 1
+        has_name = inode == ROOT or inode in self._names.links
+        if node.opened == 0 and not has_name:
+            self.collect_garbage()
 
     def collect_garbage(self) -> None:
         """Removes inodes that are not open, have no name and cannot regain one."""
         while unused := self._unused():
             for inode in unused:
-                if (node := self._nodes.pop(inode)).is_folder:
+                node = self._nodes.pop(inode)
+                if node.is_folder:
                     self._names.drop(inode)
                 else:
                     self.store.remove(inode)
@@ -539,21 +468,7 @@ def _check_size(size: int) -> None:
     fail_if(size > MAX_FILE_BYTES, errno.EFBIG)
 
 
-def _choose_survivors(node: Node, rng: Random, tear: Tear, any_byte: bool) -> list[Change]:
-    if tear and can_tear(node.changes, node.stored_size):
-        return torn(node.changes, node.stored_size, rng, tear, any_byte=any_byte)
-    return survivors(node.changes, node.stored_size, rng, any_byte=any_byte)
-
-
-def _describe_loss(path: str, node: Node, surviving: Sequence[Change]) -> Loss:
-    """Summarizes what a file loses. The `surviving` changes must not have been stored yet."""
-    all_bytes, kept_bytes = written_bytes([*node.changes, *node.cached_only.values()]), written_bytes(surviving)
-    is_sparse_anyway = has_unwritten_bytes(node.stored_size, node.changes)
-    left_zeros = has_unwritten_bytes(node.stored_size, surviving) and not is_sparse_anyway
-    return Loss(path, all_bytes - kept_bytes, kept_bytes, left_zeros)
-
-
-def _describe(step: Step, paths: dict[Inode, str]) -> Unsynced:
+def _describe_step(step: Step, paths: dict[Inode, str]) -> Unsynced:
     """Describes a change of names. `paths` has the paths of their directories."""
     gone = [_full_path(name, paths) for name, inode in step.names if inode is None]
     new = [_full_path(name, paths) for name, inode in step.names if inode is not None]

@@ -146,7 +146,7 @@ def test_a_deferred_cut_counts_calls(disk):
 def test_a_deferred_cut_comes_anyway(disk):
     cut = disk.cut(after=2)
     disk.wait(2)
-    assert (cut.result["at_work"], disk.killed, disk.files.trigger) == (False, [SERVER], None)
+    assert (cut.result["at_work"], disk.killed, disk.files.pending_cut) == (False, [SERVER], None)
 
 
 def test_a_torn_cut_waits_for_a_sync_that_can_be_torn(disk):
@@ -182,7 +182,7 @@ def test_a_deferred_cut_of_a_server_that_has_ended_fails_no_call(disk, wait_s):
     cut = disk.cut(after=0, pid=ENDED_SERVER)
     disk.wait(wait_s)
     assert disk.write(b"x").result == fuse.WRITTEN.pack(1)
-    assert (cut.result, disk.files.trigger) == ("ProcessLookupError" if wait_s else "ValueError", None)
+    assert (cut.result, disk.files.pending_cut) == ("ProcessLookupError" if wait_s else "ValueError", None)
 
 
 def test_a_held_call_stops_a_sync_that_is_already_in_its_delay(disk):

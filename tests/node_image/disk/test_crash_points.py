@@ -8,7 +8,8 @@ import pytest
 from raftstorm.checkers.crash_points import read_crash_point
 from raftstorm.node_image.disk import crash_points
 from raftstorm.node_image.disk.crash_points import Occurrences, describe_call, read_point, without_numbers
-from raftstorm.node_image.disk.volume import ROOT, Node, Volume
+from raftstorm.node_image.disk.node import Node
+from raftstorm.node_image.disk.volume import ROOT, Volume
 from tests.node_image.disk.memory_store import MemoryStore
 
 

@@ -14,7 +14,8 @@ from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, 
 
 from raftstorm.node_image.disk.corruption import damage, repair
 from raftstorm.node_image.disk.namespace import Inode
-from raftstorm.node_image.disk.volume import ROOT, Node, Volume
+from raftstorm.node_image.disk.node import Node
+from raftstorm.node_image.disk.volume import ROOT, Volume
 from tests.node_image.disk.memory_store import MemoryStore
 
 NAMES = st.sampled_from([b"a", b"b", b"c"])
