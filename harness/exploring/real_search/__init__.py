@@ -1,20 +1,24 @@
 """`explore` on real nodes: many short runs, each a series of episodes that follow one another without a pause.
 
-compositions.py the tables of states and strikes, from which most episodes are composed; start here
+compositions.py composes most episodes from a state, a moment and a strike; start here
+states.py       the table of those states
 episodes.py     the table of the other episodes
 connections.py  the episodes for the services of an application, and the calls between them
+run_context.py  what episodes are built from: faults, and the facts about their run
 items.py        the list of crash points and log events to strike at
 planner.py      the rule that chooses the next episode
 schedule.py     compiles episodes to a schedule that waits for the cluster
 avoidance.py    what to leave out, because it leads to a known failure
-reduction.py    finds a short schedule for each failure, with the shrinker
+reduction.py    finds a short schedule for each failure, with the shrinker; short_schedule.py describes the result
 space.py        what a search may vary: workloads, faults and server settings
-strategy.py     chooses the other options of a run
+strategy.py     plans each run, and alternates between runs and reductions
+run_options.py  chooses a run's load, server settings and workloads
 timing.py       derives timeouts from measurements
 log_events.py   turns the servers' log lines into events
 trials.py       spreads the runs over processes or machines
 worker.py       executes one run
 reach.py        measures what a run reached
+situations.py   counts a run's events by what the cluster was going through
 summary.py      adds up and reports what the runs reached
 
 Everything that a search learns is in its journal, so a resumed search continues with the same knowledge.

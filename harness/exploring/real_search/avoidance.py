@@ -28,7 +28,8 @@ from raftstorm.harness.nemesis.targets import LEADER
 EXACT: Final = 1
 SIMILAR: Final = 2
 KIND: Final = 3
-"""Each level is also the number of suspect episodes that must share such a label before it is avoided."""
+EPISODES_TO_AVOID: Final = {SIMILAR: 2, KIND: 3}
+"""A label of this level is avoided once the failure has followed this many episodes that have the label."""
 DISK_ERRORS: Final = ("eio", "enospc")
 KIND_NAMES: Final = {"isolate": "partition", **dict.fromkeys(DISK_ERRORS, "I/O")}
 """What a label calls these actions. Every other action has the name of its kind of fault."""
@@ -39,42 +40,60 @@ Labels = Mapping[str, int]
 """The labels of one episode with their levels, narrowest first."""
 
 
-def labels_of(episode: Episode, *, to_blame: bool = False) -> dict[str, int]:
-    """Returns the labels of an episode.
-
-    With `to_blame`, it returns only those that a failure after the episode counts against. If the episode strikes at
-    some moment (its `aim`), only the trigger is blamed, and not the other faults that bring the moment about."""
-    labels, faults = {episode.name: EXACT}, episode.faults
-    if episode.aim:
-        this_action, any_action = episode.aim
-        labels = {this_action: EXACT, any_action: SIMILAR}
-        if to_blame:
-            faults = [fault for fault in faults if fault.actions]
-    for fault in faults:
-        labels |= labels_of_fault(fault, to_blame=to_blame)
-    return {label: labels[label] for label in sorted(labels, key=labels.__getitem__)}
-
-
 class _Action(NamedTuple):
+    """What a fault does, such as "kill". A trigger has one action for each of its steps."""
+
     name: str
     hits_leader: bool
 
 
-def _actions_of(fault: Fault, *, to_blame: bool) -> list[_Action]:
-    """Returns one action for each step of a trigger, or the only action of any other fault."""
+def labels_of(episode: Episode) -> dict[str, int]:
+    return _episode_labels(episode, [action for fault in episode.faults for action in _actions_of(fault)])
+
+
+def blamed_labels_of(episode: Episode) -> dict[str, int]:
+    """Returns only the labels that are to blame if a failure follows the episode."""
+    blamed = []
+    for fault in episode.faults:
+        is_trigger = bool(fault.actions)
+        if episode.strike_labels and not is_trigger:  # this fault only brings about the event that is struck at
+            continue
+        actions = _actions_of(fault)
+        if actions[0].name in DISK_ERRORS:  # the kill that follows only shows the damage
+            blamed.append(actions[0])
+        else:
+            blamed += actions
+    return _episode_labels(episode, blamed)
+
+
+def labels_of_fault(fault: Fault) -> dict[str, int]:
+    return _action_labels(_actions_of(fault))
+
+
+def _actions_of(fault: Fault) -> list[_Action]:
     details = fault.details or {}
     if steps := details.get(STEPS):
-        if to_blame and steps[0]["do"] in DISK_ERRORS:  # the kill that follows only shows the damage
-            steps = steps[:1]
-        return [_Action(step["do"], LEADER in (step.get("node"), step.get("target"))) for step in steps]
+        return [_Action(step["do"], hits_leader=LEADER in (step.get("node"), step.get("target"))) for step in steps]
+    if fault.variant and LEADER in fault.variant:
+        return [_Action(fault.kind, hits_leader=True)]
     node_lists = [details.get("nodes", ()), *details.get("groups", ()), *details.get("links", ())]
-    hits_leader = LEADER in (fault.variant or "") or any(LEADER in nodes for nodes in node_lists)
-    return [_Action(fault.kind, hits_leader)]
+    return [_Action(fault.kind, hits_leader=any(LEADER in nodes for nodes in node_lists))]
 
 
-def labels_of_fault(fault: Fault, *, to_blame: bool = False) -> dict[str, int]:
+def _episode_labels(episode: Episode, actions: Iterable[_Action]) -> dict[str, int]:
+    if episode.strike_labels:
+        this_strike, any_strike = episode.strike_labels
+        levels = {this_strike: EXACT, any_strike: SIMILAR}
+    else:
+        levels = {episode.name: EXACT}
+    levels |= _action_labels(actions)
+    narrowest_first = sorted(levels, key=lambda label: levels[label])
+    return {label: levels[label] for label in narrowest_first}
+
+
+def _action_labels(actions: Iterable[_Action]) -> dict[str, int]:
     labels = {}
-    for action in _actions_of(fault, to_blame=to_blame):
+    for action in actions:
         kind = KIND_NAMES.get(action.name, action.name)
         if action.hits_leader:
             labels[f"{kind} faults on the leader"] = SIMILAR
@@ -92,34 +111,42 @@ def _is_absence(kind: str) -> bool:
     return bool(effects) and effects <= ABSENCES
 
 
-def _avoided_labels(suspects: Iterable[Labels]) -> list[str]:
-    """Returns labels that cover all these episodes, by the rule in the module's docstring."""
-    avoided: dict[str, Labels] = {}  # each avoided label, with all labels of the episode for which it was chosen
-    counts: Counter[str] = Counter()
-    for labels in suspects:
-        if not labels or any(label in avoided for label in labels):
-            continue
-        counts.update(labels.keys())
-        shared = [label for label, level in labels.items() if level > EXACT and counts[label] >= level]
-        narrowest = next(iter(labels))
-        chosen = shared[0] if shared else narrowest
-        # A wider label replaces those of the earlier episodes that it covers.
-        avoided = {label: earlier for label, earlier in avoided.items() if chosen not in earlier}
-        avoided[chosen] = labels
-    return list(avoided)
-
-
 def what_to_avoid(suspects: Sequence[Labels], workloads: Sequence[str], pool: Sequence[str]) -> list[str]:
     """Returns the labels to avoid for one failure. `suspects` are the episodes that it followed, oldest first.
 
-    `workloads` have shown the failure, and `pool` has all workloads of the search. If only one shows it, and no single
-    episode accounts for it, the search loses less by avoiding that workload."""
-    labels = _avoided_labels(suspects)
-    is_one_episode = len(labels) == 1 and any(each.get(labels[0]) == EXACT for each in suspects)
+    `workloads` have shown the failure, and `pool` has all workloads of the search."""
+    labels = _covering_labels(suspects)
+    is_one_episode = len(labels) == 1 and any(suspect.get(labels[0]) == EXACT for suspect in suspects)
+    if is_one_episode:
+        return labels
+    # If a single workload shows the failure, the search loses less by dropping it than by avoiding many episodes.
     can_drop_workload = len(workloads) == 1 and workloads[0] in pool and len(pool) > 1
-    if can_drop_workload and not is_one_episode:
-        return [workload_label(workloads[0])]
-    return labels
+    return [workload_label(workloads[0])] if can_drop_workload else labels
+
+
+def _covering_labels(suspects: Iterable[Labels]) -> list[str]:
+    """Returns a few labels, such that every suspect episode has one of them."""
+    avoided: dict[str, Labels] = {}  # each label, with the suspect for which it was chosen
+    suspects_with: Counter[str] = Counter()
+    for suspect in suspects:
+        is_covered = any(label in avoided for label in suspect)
+        if is_covered or not suspect:
+            continue
+        suspects_with.update(suspect.keys())
+        new_label = _choose_label(suspect, suspects_with)
+        for old_label, earlier_suspect in list(avoided.items()):
+            if new_label in earlier_suspect:  # the new label covers that episode too
+                del avoided[old_label]
+        avoided[new_label] = suspect
+    return list(avoided)
+
+
+def _choose_label(suspect: Labels, suspects_with: Counter[str]) -> str:
+    """Returns the first label that enough suspects share, or else the narrowest label."""
+    for label, level in suspect.items():
+        if level in EPISODES_TO_AVOID and suspects_with[label] >= EPISODES_TO_AVOID[level]:
+            return label
+    return next(iter(suspect))
 
 
 def workload_label(name: str) -> str:

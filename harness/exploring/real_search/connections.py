@@ -2,9 +2,11 @@
 
 A *dependency* is a role that another role calls, such as a broker. A *worker* is a role that calls others, and that
 clients do not connect to. Most episodes here are a fault from one of the tables, injected with some `FaultTiming`.
+In an episode's steps (schedule.py), a number is a pause in seconds.
 
 Most known bugs of applications need only the restart of a dependency, or the end of a busy worker. So each episode has
-a *stage*, and the search plays it once before any episode of a later stage, and before all those of other modules.
+a *stage*, and the search plays every episode of a stage once before it goes on to the next stage. The episodes of
+other modules are all in LAST_STAGE.
 """
 
 from __future__ import annotations
@@ -13,7 +15,8 @@ from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import partial
 from typing import Final, NamedTuple
 
-from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, TIMERS_S, Row, RunContext, exact
+from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, TIMERS_S, Row
+from raftstorm.harness.exploring.real_search.run_context import RunContext, exact
 from raftstorm.harness.exploring.real_search.schedule import Fault, Heal, Steps
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.nemesis.commands import Load
@@ -21,6 +24,7 @@ from raftstorm.harness.nemesis.schedule import Condition
 
 SERVICES, CONNECTIONS, SILENT_CONNECTIONS, PAIRS = range(4)
 """The stages, in order. Few applications have a timeout for a silent connection, so that fault comes late."""
+TWO_FAULTS: Final = "faults in several services"
 BURST_FACTOR: Final = 5
 SETTLE_S: Final = 1.0
 """In this time, a burst builds a backlog, or the workers finish one."""
@@ -101,20 +105,20 @@ def _drop_silently(caller: str, called: str) -> Fault:
     return exact("reset", links=[[caller, called]], silent=True)
 
 
-AT_DEPENDENCY: Final = (
+DEPENDENCY_FAULTS: Final = (
     RoleFault(SERVICES, "kill {}", _kill, (IDLE, UNDER_LOAD)),
     RoleFault(SERVICES, "shut down {}", _shut_down, (UNDER_LOAD,)),
 )
-AT_WORKER: Final = (
+WORKER_FAULTS: Final = (
     RoleFault(SERVICES, "kill {}", _kill, (BUSY,)),
     RoleFault(SERVICES, "shut down {}", _shut_down, (BUSY,)),
     RoleFault(SERVICES, "kill a child process of {}", _kill_child, (BUSY,)),
 )
-AT_CALLS: Final = (
+DELIVERY_FAULTS: Final = (
     RoleFault(CONNECTIONS, "drop the responses of {1} to {0}", _drop_responses, (FOR_LONG,)),
     RoleFault(CONNECTIONS, "hold a connection from {} to {}", _hold_connection, (FOR_LONG,)),
 )
-AT_CONNECTIONS: Final = (
+RESET_FAULTS: Final = (
     RoleFault(CONNECTIONS, "reset the connections from {} to {}", _reset, (IDLE, BUSY)),
     RoleFault(SILENT_CONNECTIONS, "silently drop the connections from {} to {}", _drop_silently, (IDLE, BUSY)),
 )
@@ -126,25 +130,27 @@ def _restart_during_recovery(worker: str, dependency: str, context: RunContext) 
 
 
 def _shut_down_during_outage(worker: str, dependency: str, context: RunContext) -> Steps:
-    outage, stop = _kill(dependency), _shut_down(worker)
+    outage = _kill(dependency)
+    stop = _shut_down(worker)
     return [outage, stop, AWAY_S, Heal(outage), Condition(timeout_s=context.timing.timeout_s), Heal(stop), AFTERMATH_S]
 
 
-OF_PAIRS: Final = {
-    "kill {1} while {0} works off its backlog": _restart_during_recovery,
-    "shut down {} while {} is down": _shut_down_during_outage,
-}
-"""The episodes that involve both a worker and one of its dependencies."""
-TWO_FAULTS: Final = "faults in several services"
+def _pair_rows(worker: str, dependency: str) -> Iterator[Row]:
+    episodes = {
+        f"kill {dependency} while {worker} works off its backlog": _restart_during_recovery,
+        f"shut down {worker} while {dependency} is down": _shut_down_during_outage,
+    }
+    for name, steps in episodes.items():
+        yield Row(TWO_FAULTS, name, partial(steps, worker, dependency), needs_leader=False, stage=PAIRS)
 
 
 def connection_rows(context: RunContext, observed: Collection[tuple[str, str]]) -> Iterator[Row]:
     """Yields the episodes for a system's calls: those in its configuration, and those that runs have `observed`.
 
-    A cluster that is not an application gets only the faults in AT_CALLS, and gets them in the last stage."""
+    A cluster that is not an application gets only the DELIVERY_FAULTS, and gets them in the last stage."""
     calls = sorted({*context.space.dependencies, *observed})
     has_containers = context.space.plan.backend.provides_servers
-    faults = (*AT_CALLS, *AT_CONNECTIONS) if context.is_application and has_containers else AT_CALLS
+    faults = (*DELIVERY_FAULTS, *RESET_FAULTS) if context.is_application and has_containers else DELIVERY_FAULTS
     for caller, called in calls:
         for row in _rows(f"calls from {caller} to {called}", faults, caller, called):
             yield row if context.is_application else row._replace(stage=LAST_STAGE)
@@ -158,20 +164,19 @@ def _service_rows(space: SearchSpace, calls: Sequence[tuple[str, str]]) -> Itera
     dependencies = {called for _, called in calls}
     for role in space.supporting_roles:
         if role in workers:
-            yield from _rows("end of a busy worker", AT_WORKER, role)
+            yield from _rows("end of a busy worker", WORKER_FAULTS, role)
         if role in dependencies:
-            yield from _rows("restart of a dependency", AT_DEPENDENCY, role)
+            yield from _rows("restart of a dependency", DEPENDENCY_FAULTS, role)
     for caller, called in calls:
         if caller in workers:
-            for name, pair_steps in OF_PAIRS.items():
-                steps = partial(pair_steps, caller, called)
-                yield Row(TWO_FAULTS, name.format(caller, called), steps, needs_leader=False, stage=PAIRS)
+            yield from _pair_rows(worker=caller, dependency=called)
     kill_all = _kill(*dict.fromkeys(space.roles.values()))
     yield Row(TWO_FAULTS, "kill all services", partial(_under_load, kill_all), needs_leader=False, stage=PAIRS)
 
 
 def _rows(family: str, faults: Collection[RoleFault], *roles: str) -> Iterator[Row]:
-    for each in faults:
-        for timing in each.timings:
-            name = f"{each.name.format(*roles)} {timing.clause}".strip()
-            yield Row(family, name, partial(timing.steps, each.fault(*roles)), needs_leader=False, stage=each.stage)
+    for role_fault in faults:
+        for timing in role_fault.timings:
+            name = f"{role_fault.name.format(*roles)} {timing.clause}".strip()
+            steps = partial(timing.steps, role_fault.fault(*roles))
+            yield Row(family, name, steps, needs_leader=False, stage=role_fault.stage)

@@ -1,27 +1,23 @@
-"""Lists the moments at which a search can inject a fault: those events of its runs that are likely to recur.
+"""Lists the *moments* at which a search can inject a fault: the events of earlier runs that are likely to recur.
 
-An event (log_events.py) is a log line, a change of role or a crash point. Each run counts its events by *situation*,
-such as during an election (reach.py), so an episode can bring that situation about and then wait for the event.
+An event (log_events.py) is a log line, a change of role or a crash point. A crash point is a call to the disk, its
+file, and the changes that were unsynced at that time, as in "sync wal; unsynced: new data of snap".
 
-A crash point is a call to the disk, its file, and the changes that were unsynced at that time. A server's tasks overlap
-by chance, which makes hundreds of different points from a few calls. So the list has each call and file once, without
-any changes. It has the call again together with a single unsynced change, if that is regularly the case and either:
-
-- the server renames a file or syncs another one while the change is unsynced, which suggests a missing sync;
-- the change is the truncation of the very file that is being synced, which is thus rewritten in place; or
-- the change is a rename, and the call is the sync of the directory that completes it.
+Each run counts its events by *situation*, such as during an election (situations.py). So an episode can bring that
+situation about, and then wait for the event.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from pathlib import PurePosixPath
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.crash_points import RENAMING, TRUNCATION, CrashPoint, Unsynced
 from raftstorm.harness.exploring.real_search.log_events import LOG, crash_point_in, point_event
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY, Reach
+from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.harness.exploring.real_search.timing import Observed
 
 CALL_ORDER: Final = ("rename", "sync", "truncate", "remove", "create", "write")
@@ -60,7 +56,7 @@ class Moment(NamedTuple):
     roles: frozenset[str] = frozenset()
     """The roles in which it has occurred. If there are none, it may occur in any."""
     replaces_a_file: bool = False
-    """Whether unsynced content has taken the place of a file's, through a truncation or a rename."""
+    """Whether a truncation or a rename has discarded a file's old content, while the new content is unsynced."""
 
     @property
     def completes_a_rename(self) -> bool:
@@ -68,69 +64,79 @@ class Moment(NamedTuple):
         return self.point is not None and _completes_a_rename(self.point)
 
     @property
+    def has_data_at_risk(self) -> bool:
+        if self.point is None or self.completes_a_rename:
+            return False
+        return bool(self.point.unsynced)
+
+    @property
     def crash_order(self) -> CrashOrder:
         point = self.point or CrashPoint()
         call = "rename" if self.completes_a_rename else point.call
-        has_data_at_risk = bool(point.unsynced) and not self.completes_a_rename
         return CrashOrder(
             keeps_files=not self.replaces_a_file,
             call=CALL_ORDER.index(call) if call in CALL_ORDER else 0,
             never_recurred=self.occurrences == 1,
-            rank_by_frequency=-self.occurrences if has_data_at_risk else self.occurrences,
+            rank_by_frequency=-self.occurrences if self.has_data_at_risk else self.occurrences,
         )
 
 
-def listed_events(event: str) -> list[str]:
-    """Returns the events under which an observed one is counted.
+def listed_events(raw_event: str) -> list[str]:
+    """Returns the simpler events under which an observed event is counted.
 
-    For a crash point, these are its call and file alone, and then those with each of its unsynced changes."""
-    point = crash_point_in(event)
+    A server's tasks overlap by chance, which makes hundreds of crash points from a few calls. So "sync wal" with the
+    unsynced changes A and B counts as "sync wal", as "sync wal" with A, and as "sync wal" with B."""
+    point = crash_point_in(raw_event)
     if point is None:
-        return [event]
-    with_one_change = [CrashPoint(point.call, point.path, (change,)) for change in point.unsynced]
-    return [point_event(each) for each in (CrashPoint(point.call, point.path), *with_one_change)]
+        return [raw_event]
+    with_one_change = [point_event(CrashPoint(point.call, point.path, (change,))) for change in point.unsynced]
+    return [without_unsynced(raw_event), *with_one_change]
+
+
+def without_unsynced(event: str) -> str:
+    """Reduces a crash point to its call and file. Other events stay as they are."""
+    point = crash_point_in(event)
+    return event if point is None else point_event(CrashPoint(point.call, point.path))
 
 
 def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
     """Returns how often each listed event has occurred in each situation."""
     situations: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for run in runs:
-        for seen, counts in run.reach.events.items():
-            for event in listed_events(seen):
+        for raw_event, counts in run.reach.events.items():
+            for event in listed_events(raw_event):
                 situations[event].update(counts)
-    unlisted = _unlisted_points(situations)
-    return {event: counts for event, counts in situations.items() if event not in unlisted}
+
+    highest_counts: Counter[Unsynced] = Counter()  # for each change, the count of its most frequent crash point
+    for event, counts in situations.items():
+        if point := crash_point_in(event):
+            for change in point.unsynced:
+                highest_counts[change] = max(highest_counts[change], counts.total())
+    return {event: counts for event, counts in situations.items() if _matters(event, counts.total(), highest_counts)}
 
 
-def _unlisted_points(situations: Mapping[str, Counter[str]]) -> set[str]:
-    """Returns the crash points with an unsynced change that do not meet the conditions in the module's docstring."""
-    points = {event: point for event in situations if (point := crash_point_in(event)) and point.unsynced}
-    highest_count: Counter[Unsynced] = Counter()  # for each change, the count of the most frequent point that has it
-    for event, point in points.items():
-        [change] = point.unsynced
-        highest_count[change] = max(highest_count[change], situations[event].total())
-    unlisted = set()
-    for event, point in points.items():
-        [change] = point.unsynced
-        is_regular = situations[event].total() >= REGULAR_SHARE * highest_count[change]
-        matters = _may_depend_on_its_change(point) or _completes_a_rename(point)
-        if not (is_regular and matters):
-            unlisted.add(event)
-    return unlisted
-
-
-def _may_depend_on_its_change(point: CrashPoint) -> bool:
-    """Returns whether a server may need what is unsynced if the power fails at this point."""
+def _matters(event: str, count: int, highest_counts: Mapping[Unsynced, int]) -> bool:
+    """Returns False for a crash point whose unsynced change is there by chance, or is harmless."""
+    point = crash_point_in(event)
+    if point is None or not point.unsynced:
+        return True
     [change] = point.unsynced
+    if count < REGULAR_SHARE * highest_counts[change]:
+        return False
+    return _may_lack_a_sync(point, change) or _completes_a_rename(point)
+
+
+def _may_lack_a_sync(point: CrashPoint, change: Unsynced) -> bool:
+    """Returns whether the server commits something at this point that may depend on the unsynced change."""
     if point.call == "rename":
         return change.is_content
     if point.call != "sync":
         return False
-    if change.kind == TRUNCATION:
+    if change.kind == TRUNCATION:  # a file is being rewritten in place
         return True
-    # A sync of the changed file, or for a change of name one of its directory, is about to make the change durable.
-    synced_through = change.path if change.is_content else str(PurePosixPath(change.path).parent)
-    return point.path != synced_through
+    # New content becomes durable when its file is synced, and a new name when its directory is synced.
+    path_to_sync = change.path if change.is_content else str(PurePosixPath(change.path).parent)
+    return point.path != path_to_sync
 
 
 def _completes_a_rename(point: CrashPoint) -> bool:
@@ -143,27 +149,40 @@ def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: It
 
     The events that the system's client class has `declared` are included even if no run has seen them."""
     anywhere = frozenset({STEADY, ELECTION, START_UP, CATCH_UP})
-    moments = [Moment(event, None, anywhere, 0) for event in declared]
-    needed, roles = _needed_parameters(runs), _roles_by_event(runs)
-    possible = {event: counts for event, counts in count_situations(runs).items() if needed[event] <= changed}
-    points = {event: crash_point_in(event) for event in possible}
-    renamed = {point.path for point in points.values() if point and point.call == "rename" and point.unsynced}
-    for event, counts in possible.items():
-        comparable = [run.reach for run in runs if needed[event] <= run.changed]
-        recurring = _recurring(event, counts, comparable, len(runs))
-        if recurring:
-            point, usual = points[event], _usual_situations(recurring)
-            replaces_a_file = _replaces_a_file(point, renamed)
-            moments.append(Moment(event, point, usual, counts.total(), frozenset(roles[event]), replaces_a_file))
-    return moments
+    moments = [Moment(event, point=None, situations=anywhere, occurrences=0) for event in declared]
+    return [*moments, *_observed_moments(runs, changed)]
+
+
+def _observed_moments(runs: Sequence[Observed], changed: frozenset[str]) -> Iterator[Moment]:
+    parameters = _needed_parameters(runs)
+    roles = _roles_by_event(runs)
+    events = {event: counts for event, counts in count_situations(runs).items() if parameters[event] <= changed}
+    rename_targets = _unsynced_rename_targets(events)
+    for event, counts in events.items():
+        comparable_runs = [run.reach for run in runs if parameters[event] <= run.changed]
+        if recurring := _recurring(event, counts, comparable_runs, len(runs)):
+            point = crash_point_in(event)
+            yield Moment(
+                event,
+                point,
+                situations=_usual_situations(recurring),
+                occurrences=counts.total(),
+                roles=frozenset(roles[event]),
+                replaces_a_file=_replaces_a_file(point, rename_targets),
+            )
+
+
+def _unsynced_rename_targets(events: Iterable[str]) -> set[str]:
+    points = filter(None, map(crash_point_in, events))
+    return {point.path for point in points if point.call == "rename" and point.unsynced}
 
 
 def _needed_parameters(runs: Sequence[Observed]) -> dict[str, frozenset[str]]:
     """Returns for each listed event the parameters that it seems to need: those changed in every run that saw it."""
     needed: dict[str, frozenset[str]] = {}
     for run in runs:
-        for seen in run.reach.events:
-            for event in listed_events(seen):
+        for raw_event in run.reach.events:
+            for event in listed_events(raw_event):
                 needed[event] = needed.get(event, run.changed) & run.changed
     return needed
 
@@ -171,9 +190,9 @@ def _needed_parameters(runs: Sequence[Observed]) -> dict[str, frozenset[str]]:
 def _roles_by_event(runs: Sequence[Observed]) -> defaultdict[str, set[str]]:
     roles: defaultdict[str, set[str]] = defaultdict(set)
     for run in runs:
-        for seen, seen_in in run.reach.event_roles.items():
-            for event in listed_events(seen):
-                roles[event].update(seen_in)
+        for raw_event, roles_in_run in run.reach.event_roles.items():
+            for event in listed_events(raw_event):
+                roles[event].update(roles_in_run)
     return roles
 
 
@@ -201,14 +220,13 @@ def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:
     return len(runs_with_line) >= len(runs) / 2 and counts[situation] >= LINES_PER_EPISODE[situation] * episodes
 
 
-def _replaces_a_file(point: CrashPoint | None, renamed: Collection[str]) -> bool:
-    """Returns whether unsynced content has replaced a file's, by a truncation or by a rename to one of `renamed`."""
+def _replaces_a_file(point: CrashPoint | None, rename_targets: Collection[str]) -> bool:
     if point is None or not point.unsynced:
         return False
     [change] = point.unsynced
     if change.kind == TRUNCATION and change.path == point.path:
         return True
-    return change.is_content and change.path in renamed
+    return change.is_content and change.path in rename_targets
 
 
 def _usual_situations(counts: Counter[str]) -> frozenset[str]:
@@ -218,5 +236,5 @@ def _usual_situations(counts: Counter[str]) -> frozenset[str]:
     if counts[STEADY] >= REGULAR_SHARE * most:
         # The event also occurs in a healthy cluster, so a trigger would fire before it reached any other situation.
         # Start-up is the exception, because that trigger watches only a node that is down.
-        return frozenset({STEADY, *(usual & {START_UP})})
+        usual = {STEADY, START_UP} if START_UP in usual else {STEADY}
     return frozenset(usual)

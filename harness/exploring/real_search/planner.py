@@ -1,20 +1,16 @@
 """Chooses the episodes of a run by one rule: the next comes from the family that has had the least time.
 
-A *family* is a set of similar episodes, and an *entry* is a row or a composition that yields one. An episode's
-*choices* identify its entry, such as by the state, the moment, the action and the victim of a composition.
+A *family* is a set of similar episodes. An experiment from which a system recovers slowly uses up its family's time,
+and so becomes rare without a weight of its own. Within a family, the least played entry is next.
 
-An experiment from which a system recovers slowly therefore becomes rare, and needs no weight of its own. Once all of
-a family has been played, that is a *round*. Its time then counts double, and after the next round triple, so a long
-search moves on to what it has not tried.
-
-Within a family, the least tried episode is next, and of those the one with the most untried pairs of choices. Only the
-first episodes of an application have a fixed order, which their *stage* gives (connections.py).
+An *entry* is a table row or a composition, from which an episode is built. It is identified by its *choices*, such as
+the state, moment, action and victim ("a follower", "disk sync wal", "kill", "leader").
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from itertools import combinations
 from math import inf
 from statistics import median
@@ -23,9 +19,10 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, Composition, compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
-from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, Row, RunContext, applicable_rows, single_fault
+from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, Row, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.log_events import LOG
+from raftstorm.harness.exploring.real_search.run_context import RunContext, single_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
 from raftstorm.harness.exploring.real_search.space import effects_of_kind
 from raftstorm.harness.exploring.real_search.timing import Observed
@@ -33,7 +30,7 @@ from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.system import traits
 
 RECENT_RUNS: Final = 30
-"""Only the time and the rounds in this many runs count, so that every family has its turn in a resumed search."""
+"""A family is charged only for its time in this many runs, so that each has its turn in a resumed search."""
 MIN_EPISODE_S: Final = 0.3
 
 Entry = Row | Composition
@@ -44,55 +41,60 @@ class _Rank(NamedTuple):
     """A sort key for the entries of one family. The lowest is played next."""
 
     stage: int
-    tries: int
+    plays: int
     minus_new_pairs: int
-    has_no_new_kind: bool
+    """The more of its pairs of choices are untried, such as this action at this moment, the earlier an entry comes."""
+    repeats_fault_kinds: bool
+    """False for a row with a kind of fault that the search has not used yet."""
+
+
+class _PlayCounts:
+    """What the search has played or planned so far, as it matters to a run with this background and these settings."""
+
+    def __init__(self, runs: Sequence[Observed], background: str, changed: frozenset[str]) -> None:
+        self.fault_kinds = {kind for run in runs for kind in run.kinds}
+        self.plays: Counter[Choices] = Counter()
+        self.pairs_by_family: defaultdict[str, set[Choices]] = defaultdict(set)
+        for run in runs:
+            for played in run.reach.episodes:
+                self._count_play(played.family, played.entry_choices)
+
+        self.recent_s_by_family: defaultdict[str, float] = defaultdict(float)
+        self.recent_plays: Counter[Choices] = Counter()
+        self.lengths_s_by_name: defaultdict[str, list[float]] = defaultdict(list)
+        for run in reversed(runs[-RECENT_RUNS:]):
+            for played in run.reach.episodes:
+                self.recent_s_by_family[played.family] += played.seconds
+                if run.reach.background == background:
+                    self.recent_plays[played.entry_choices] += 1
+                if run.changed == changed:
+                    self.lengths_s_by_name[played.name].append(played.seconds)
+
+    def add_planned(self, episode: Episode, seconds: float) -> None:
+        self.fault_kinds.update(fault.kind for fault in episode.faults)
+        self._count_play(episode.family, episode.choices)
+        self.recent_s_by_family[episode.family] += seconds
+        self.recent_plays[episode.choices] += 1
+
+    def _count_play(self, family: str, choices: Choices) -> None:
+        self.plays[choices] += 1
+        self.pairs_by_family[family].update(combinations(choices, 2))
 
 
 class Planner:
-    """Plans one run, which changes the parameters in `changed`, from the finished `runs`.
-
-    An early run has no coincidences, so that a shallow bug is found first."""
+    """Plans one run from the finished `runs`. `changed` names the server parameters that the new run changes."""
 
     def __init__(
         self, context: RunContext, runs: Sequence[Observed], changed: frozenset[str], *, is_early: bool
     ) -> None:
-        self._context, space = context, context.space
-        declared = [LOG + pattern for pattern in traits(space.plan.system).log_events.values()]
-        rows = applicable_rows(context, _possible_connection_rows(context, runs))
-        context.rng.shuffle(rows)
-        composed = sorted(compositions(context, list_moments(runs, changed, declared)), key=lambda each: each.priority)
+        self._context = context
+        self._counts = _PlayCounts(runs, context.background.name, changed)
         self._families: defaultdict[str, dict[Choices, Entry]] = defaultdict(dict)
-        """The order of a family's entries decides between those that are tied."""
-        entries: list[Entry] = [*composed, *rows]
-        for entry in entries:
-            if not (is_early and entry.family in COINCIDENCES):
-                self._families[entry.family][entry.choices] = entry
-        self._order = context.rng.sample([*self._families], len(self._families))
-        """This order decides between families that are tied."""
-        self._all_plays: Counter[Choices] = Counter()
-        self._pairs: defaultdict[str, set[Choices]] = defaultdict(set)
-        """The pairs of choices that each family has tried."""
-        self._recent_plays: Counter[Choices] = Counter()
-        """How often each entry has been played recently, with the same `Background` as this run."""
-        self._spent_s: defaultdict[str, float] = defaultdict(float)
-        """The recent time of each family."""
-        self._lengths_s: defaultdict[str, list[float]] = defaultdict(list)
-        """How long each episode has recently taken with this run's parameters."""
-        self._used_kinds = {kind for run in runs for kind in run.kinds}
-        self._count_finished(runs, changed)
-
-    def _count_finished(self, runs: Sequence[Observed], changed: frozenset[str]) -> None:
-        for age, run in enumerate(reversed(runs)):
-            for played in run.reach.episodes:
-                choices = played.choices or (played.name,)
-                self._count_try(played.family, choices)
-                if age < RECENT_RUNS:
-                    self._spent_s[played.family] += played.seconds
-                    if run.reach.background == self._context.background.name:
-                        self._recent_plays[choices] += 1
-                    if run.changed == changed:
-                        self._lengths_s[played.name].append(played.seconds)
+        for entry in _list_entries(context, runs, changed):
+            if is_early and entry.family in COINCIDENCES:  # the first runs look for shallow bugs
+                continue
+            self._families[entry.family][entry.choices] = entry
+        self._order = context.rng.sample(list(self._families), len(self._families))  # breaks ties between families
 
     @property
     def families(self) -> list[str]:
@@ -101,27 +103,23 @@ class Planner:
     def has_episodes(self) -> bool:
         return self._next_episode(inf) is not None
 
-    def _count_try(self, family: str, choices: Choices) -> None:
-        self._all_plays[choices] += 1
-        self._pairs[family].update(combinations(choices, 2))
-
     def count(self, episode: Episode) -> None:
         """Counts an episode that is planned, in this run or in one that has not finished."""
-        self._spent_s[episode.family] += self._expected_s(episode)
-        self._count_try(episode.family, episode.choices)
-        self._recent_plays[episode.choices] += 1
-        self._used_kinds.update(fault.kind for fault in episode.faults)
+        self._counts.add_planned(episode, self._expected_s(episode))
 
     def plan(self, length_s: float, limit_s: float) -> list[Episode]:
         """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
         episodes = []
         interval_s = self._context.space.plan.experiment.nemesis_interval or 0.0
-        while length_s > 0 and (episode := self._next_episode(limit_s)):
+        while length_s > 0:
+            episode = self._next_episode(limit_s)
+            if episode is None:
+                break
             self.count(episode)
             length_s -= interval_s + self._expected_s(episode)
             episodes.append(episode)
         if not self._context.is_application:
-            # A restart wipes out a wrong state in a server's memory, which needs time to show.
+            # Restarts come last, because they would wipe out a wrong state in a server's memory before it shows.
             episodes.sort(key=self._restarts_servers)
         for position, required in enumerate(self._episodes_for_every_node()):  # they alternate with the other episodes
             episodes.insert(2 * position, required)
@@ -131,42 +129,51 @@ class Planner:
     def _next_episode(self, limit_s: float) -> Episode | None:
         """Returns the episode to play next. On the way, it deletes the entries that this run cannot play."""
         context = self._context
-        while usable := self.families:
-            family = min(usable, key=lambda name: (self._first_stage(name), self._charged_s(name)))
+        while families := self.families:
+            family = min(families, key=lambda name: (self._first_stage(name), self._charged_s(name)))
             entries = self._families[family]
-            for choices in sorted(entries, key=lambda each: self._rank(entries[each], each)):
-                episode = entries[choices].episode(context)
+            for entry in sorted(entries.values(), key=self._rank):
+                episode = entry.episode(context)
                 # A family whose episodes are too long to be played would otherwise always have had the least time.
                 fits = bool(compile_episodes([episode], context.timing.ready, limit_s).faults)
                 if fits and context.allows(episode):
                     return episode
-                del entries[choices]
+                del entries[entry.choices]
         return None
 
     def _first_stage(self, family: str) -> int:
         return min(map(self._stage, self._families[family].values()))
 
     def _stage(self, entry: Entry) -> int:
-        return entry.stage if isinstance(entry, Row) and not self._all_plays[entry.choices] else LAST_STAGE
+        """A row with an early stage (connections.py) precedes all other entries, until it has been played once."""
+        if isinstance(entry, Row) and self._counts.plays[entry.choices] == 0:
+            return entry.stage
+        return LAST_STAGE
 
     def _charged_s(self, family: str) -> float:
-        """Returns a family's recent time, multiplied by one more than the number of its recent rounds."""
-        rounds = min(self._recent_plays[choices] for choices in self._families[family])
-        return self._spent_s[family] * (1 + rounds)
+        """Returns a family's recent time: doubled once all its entries have been played, tripled after a second such
+        round, and so on. A long search thus moves on to what it has not tried."""
+        rounds = min(self._counts.recent_plays[choices] for choices in self._families[family])
+        return self._counts.recent_s_by_family[family] * (1 + rounds)
 
-    def _rank(self, entry: Entry, choices: Choices) -> _Rank:
-        tried: Collection[Choices] = self._pairs[entry.family]
-        new_pairs = sum(pair not in tried for pair in combinations(choices, 2))
-        is_new_kind = isinstance(entry, Row) and not self._used_kinds.issuperset(entry.kinds(self._context))
+    def _rank(self, entry: Entry) -> _Rank:
+        tried_pairs = self._counts.pairs_by_family[entry.family]
+        new_pairs = [pair for pair in combinations(entry.choices, 2) if pair not in tried_pairs]
+        kinds = entry.kinds(self._context) if isinstance(entry, Row) else []
         return _Rank(
-            self._stage(entry), self._all_plays[choices], minus_new_pairs=-new_pairs, has_no_new_kind=not is_new_kind
+            stage=self._stage(entry),
+            plays=self._counts.plays[entry.choices],
+            minus_new_pairs=-len(new_pairs),
+            repeats_fault_kinds=self._counts.fault_kinds.issuperset(kinds),
         )
 
     def _expected_s(self, episode: Episode) -> float:
         """Returns an episode's median length so far, or else its pauses plus one outage for each condition."""
-        waits = max(1, sum(isinstance(step, Condition) for step in episode.steps))
-        guess_s = sum(step for step in episode.steps if isinstance(step, float)) + waits * self._context.timing.outage_s
-        return max(MIN_EPISODE_S, median(self._lengths_s[episode.name] or [guess_s]))
+        if lengths_s := self._counts.lengths_s_by_name[episode.name]:
+            return max(MIN_EPISODE_S, median(lengths_s))
+        pauses_s = sum(step for step in episode.steps if isinstance(step, float))
+        conditions = [step for step in episode.steps if isinstance(step, Condition)]
+        return max(MIN_EPISODE_S, pauses_s + max(1, len(conditions)) * self._context.timing.outage_s)
 
     def _restarts_servers(self, episode: Episode) -> bool:
         """Returns True if an episode has a crash, or a trigger (a fault with `actions`), which may cause one."""
@@ -181,11 +188,21 @@ class Planner:
         return [episode for episode in episodes for _ in range(nodes)]
 
 
+def _list_entries(context: RunContext, runs: Sequence[Observed], changed: frozenset[str]) -> list[Entry]:
+    """Returns all entries that suit a run, in the order that breaks ties within a family."""
+    rows = applicable_rows(context, _possible_connection_rows(context, runs))
+    context.rng.shuffle(rows)
+    declared_events = [LOG + pattern for pattern in traits(context.space.plan.system).log_events.values()]
+    moments = list_moments(runs, changed, declared_events)
+    strikes = sorted(compositions(context, moments), key=lambda strike: strike.priority)
+    return [*strikes, *rows]
+
+
 def _possible_connection_rows(context: RunContext, runs: Sequence[Observed]) -> list[Row]:
     """Returns the rows of connections.py, without those of an early stage that were played but never took effect.
 
     For example, a worker may have no child process to kill."""
     played = [episode for run in runs for episode in run.reach.episodes]
-    futile = {each.name for each in played} - {each.name for each in played if each.complete}
+    futile = {episode.name for episode in played} - {episode.name for episode in played if episode.complete}
     calls = {pair for run in runs for pair in run.reach.connections}
     return [row for row in connection_rows(context, calls) if row.name not in futile or row.stage == LAST_STAGE]

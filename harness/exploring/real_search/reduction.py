@@ -12,19 +12,16 @@ invocation of `raftstorm explore`.
 from __future__ import annotations
 
 import shutil
-from collections import defaultdict
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass, field, replace
 from math import isfinite
 from pathlib import Path
-from statistics import mode
 from typing import Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.events import FINAL_RESTART
-from raftstorm.checkers.fault_effects import SILENT
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.replay.planning import SCHEDULE
@@ -36,9 +33,10 @@ from raftstorm.harness.exploring.bugs import (
     waiting_for_reduction,
     was_tried,
 )
+from raftstorm.harness.exploring.real_search.short_schedule import short_schedule_of
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.trials import RealTrials
-from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
+from raftstorm.harness.exploring.real_search.worker import RealTrial, anomaly_symptoms, plan_trial
 from raftstorm.harness.exploring.real_shrink.recording import Recording, read_recording
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, keep_as_test
@@ -47,17 +45,16 @@ from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.run.checking.stored_run import check_run
-from raftstorm.harness.schedules import Script, write_script
+from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
+from raftstorm.results.analysis.failure_signature import Harm, harm_of
 from raftstorm.results.nightly.artifacts import REPRODUCER
-from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 
-SHARE: Final = 1 / 3
+SESSION_SHARE: Final = 1 / 3
 """Reductions get at most this share of a session's time."""
 TRIAL_S: Final = 12.0
 WRONG_DATA_TRIAL_S: Final = 18.0
@@ -72,7 +69,7 @@ USUAL_ROUNDS: Final = 5
 LONGEST_RUN_S: Final = 200.0
 """A reduction may have to wait this long for the runs in progress to end."""
 MAX_REDUCTION_S: Final = 600.0
-MAX_SHARES: Final = 3
+MAX_PORTIONS: Final = 3
 """The time that is left is divided among at most this many new symptoms, because they often belong to one bug."""
 FOLDER: Final = "reduced"
 
@@ -100,68 +97,74 @@ class Reducer:
 
     def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
         """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
-        waiting = waiting_for_reduction(outcomes, self.reductions)
-        new_symptoms = {each.failure.symptom for each in waiting if not was_tried(each.failure, self.reductions)}
+        queue = waiting_for_reduction(outcomes, self.reductions)
+        new_symptoms = {entry.failure.symptom for entry in queue if not was_tried(entry.failure, self.reductions)}
         seconds = self._time_limit_s(len(new_symptoms), round_s=TRIAL_S + overhead_s)
-        if not waiting or seconds is None:
+        if not queue or seconds is None:
             return None
-        most_urgent = waiting[0]
-        failures = [each.failure for each in waiting if each.origin == most_urgent.origin]
-        known_schedules = [each.schedule for each in self.reductions if each.schedule]
-        return Due(most_urgent, seconds, Target(failures, most_urgent.key.trigger, known_schedules))
+        most_urgent = queue[0]
+        after_same_episode = [entry.failure for entry in queue if entry.origin == most_urgent.origin]
+        known_schedules = [reduction.schedule for reduction in self.reductions if reduction.schedule]
+        return Due(most_urgent, seconds, Target(after_same_episode, most_urgent.key.trigger, known_schedules))
 
     def _time_limit_s(self, new_symptoms: int, round_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now."""
-        left_s = self._left_for_reductions_s()
+        budget_s = self._reduction_budget_s()
         shortest_s, usual_s = MIN_ROUNDS * round_s, USUAL_ROUNDS * round_s
-        session_has_limit = isfinite(self.progress.budget_s)
-        if left_s < (shortest_s if session_has_limit else usual_s):
-            return None
-        # New symptoms share the time, so that one that does not recur cannot use it all.
-        shares = min(max(new_symptoms, 1), MAX_SHARES)
-        seconds = max(left_s / shares, shortest_s)
-        # Until the session nears its end, half of `left_s` is saved for the failures that are still to be found. Only
-        # a new symptom may use that half, and only in order to get the usual length.
-        if session_has_limit and self.progress.time_left_s() > left_s + LONGEST_RUN_S:
-            if not new_symptoms and left_s < 2 * usual_s:
-                return None
-            seconds = min(seconds, max(left_s / 2, usual_s))
-        return min(seconds, left_s, MAX_REDUCTION_S)
+        # New symptoms share the budget, so that a symptom that does not recur cannot use it all.
+        portions = min(max(new_symptoms, 1), MAX_PORTIONS)
+        portion_s = min(max(budget_s / portions, shortest_s), MAX_REDUCTION_S)
 
-    def _left_for_reductions_s(self) -> float:
+        if not isfinite(self.progress.budget_s):  # in an endless session, the budget grows, so waiting pays
+            return portion_s if budget_s >= usual_s else None
+        if budget_s < shortest_s:
+            return None
+        if self.progress.time_left_s() <= budget_s + LONGEST_RUN_S:  # the session is ending, so nothing is saved
+            return portion_s
+        if budget_s / 2 >= usual_s:  # half is saved for the failures that are still to be found
+            return min(portion_s, budget_s / 2)
+        return min(portion_s, usual_s) if new_symptoms else None  # only a new symptom may use the saved half
+
+    def _reduction_budget_s(self) -> float:
+        """Returns the time that is left for all further reductions."""
         progress = self.progress
         if isfinite(progress.budget_s):
-            return min(SHARE * progress.budget_s - self._spent_s, progress.time_left_s())
-        # Without a time limit, SHARE applies to the time so far, which the next reduction itself extends.
-        return (SHARE * progress.now_s() - self._spent_s) / (1 - SHARE)
+            return min(SESSION_SHARE * progress.budget_s - self._spent_s, progress.time_left_s())
+        # Without a time limit, SESSION_SHARE applies to the time so far, which the next reduction itself extends.
+        return (SESSION_SHARE * progress.now_s() - self._spent_s) / (1 - SESSION_SHARE)
 
     def reduce(
         self, due: Due, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
     ) -> list[tuple[RealTrial, Outcome]]:
-        """Reduces a failure. Returns the trials that showed a new one, as runs with the next `numbers`."""
-        source, progress = due.occurrence.outcome, self.progress
-        progress.echo(f"reducing {due.occurrence.group.title} of run {source.number}, for up to {due.seconds:.0f} s")
-        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=source.seed)
-        template = RealTrial(experiment, self.space.options, source.number, source.choices, Script())
+        """Reduces a failure. Returns the trials that showed a new failure, as runs with the next `numbers`."""
+        run = due.occurrence.outcome
+        self.progress.echo(f"reducing {due.occurrence.group.title} of run {run.number}, for up to {due.seconds:.0f} s")
+        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed)
+        template = RealTrial(experiment, self.space.options, run.number, run.choices, Script())
         folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
         shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
 
-        began_s, earlier_phase = progress.now_s(), progress.phase
-        progress.phase = "reducing"
-        try:
+        with self._timed_phase():
             reduction, trials = self._shrink(due, template, folder, overhead_s)
-        finally:
-            progress.phase = earlier_phase
-            self._spent_s += progress.now_s() - began_s
-        if reduction.schedule or not progress.interrupted():  # otherwise a later session tries again
+        if reduction.schedule or not self.progress.interrupted():  # otherwise a later session tries again
             self._record(reduction)
 
-        with_new_failures = self._with_new_failures(trials, outcomes)
-        adopted = [self._adopt(trial, number) for trial, number in zip(with_new_failures, numbers, strict=False)]
-        for path in list(folder.glob("*")):  # of all trials, only the one that the reduction refers to is kept
-            if path != self.store.folder / reduction.run:
-                shutil.rmtree(path, ignore_errors=True)
-        return [(template, outcome) for outcome in adopted]
+        numbered_trials = zip(self._with_new_failures(trials, outcomes), numbers, strict=False)
+        new_runs = [(template, self._store_as_run(trial, number)) for trial, number in numbered_trials]
+        _remove_trials(folder, keep=self.store.folder / reduction.run)
+        return new_runs
+
+    @contextmanager
+    def _timed_phase(self) -> Iterator[None]:
+        """Shows the phase "reducing", and charges its time to the budget for reductions."""
+        began_s = self.progress.now_s()
+        earlier_phase = self.progress.phase
+        self.progress.phase = "reducing"
+        try:
+            yield
+        finally:
+            self.progress.phase = earlier_phase
+            self._spent_s += self.progress.now_s() - began_s
 
     def _record(self, reduction: Reduction) -> None:
         schedule = reduction.schedule
@@ -174,10 +177,10 @@ class Reducer:
         self, trials: Sequence[FinishedTrial], outcomes: Sequence[Outcome]
     ) -> Iterator[FinishedTrial]:
         """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger."""
-        seen_symptoms = {each.key.symptom for each in occurrences_in(outcomes)}
+        seen_symptoms = {occurrence.key.symptom for occurrence in occurrences_in(outcomes)}
         listed_keys = {key for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
         for trial in trials:
-            keys = {each.key for each in occurrences_in([trial.outcome])}
+            keys = {occurrence.key for occurrence in occurrences_in([trial.outcome])}
             has_new_symptom = any(key.symptom not in seen_symptoms for key in keys)
             has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed_keys)
             if has_new_symptom or has_new_class:
@@ -185,7 +188,7 @@ class Reducer:
                 listed_keys |= keys
                 yield trial
 
-    def _adopt(self, trial: FinishedTrial, number: int) -> Outcome:
+    def _store_as_run(self, trial: FinishedTrial, number: int) -> Outcome:
         """Stores a trial as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
         outcome = msgspec.structs.replace(trial.outcome, number=number)
         self.progress.echo(f"trial {trial.number} has shown a new failure, and is kept as run {number}")
@@ -220,13 +223,12 @@ class Reducer:
         )
         shrunk = shrinker.shrink()
         reduction = Reduction(source=template.number, failure=occurrence.failure, trials=len(shrinker.trials))
-        # A schedule that passed in all measured runs had failed only by luck.
-        if shrunk is None or (shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0):
+        if shrunk is None or _failed_only_by_luck(shrunk):
             return reduction, shrinker.trials
         with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
             keep_as_test(RunFolder(shrunk.example.path), shrunk.example, shrunk.rate)
         run = str(shrunk.example.path.relative_to(self.store.folder))
-        reduction = msgspec.structs.replace(reduction, schedule=_short_schedule(occurrence, shrunk), run=run)
+        reduction = msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
         return reduction, shrinker.trials
 
     def _read(self, occurrence: Occurrence, template: RealTrial) -> Recording:
@@ -245,13 +247,14 @@ class Reducer:
         )
 
     def _needs_faults(self, occurrence: Occurrence) -> bool:
-        """Returns True if a trial without faults would be wasted. Only a workload's first reduction has such a trial,
-        unless the failure itself came without a fault."""
+        """Returns True if a trial without faults would be wasted."""
         failure = occurrence.group.primary
         if failure.cannot_restart:
             return True
-        was_reduced_before = any(each.failure.workload == failure.workload for each in self.reductions if each.trials)
-        return was_reduced_before and triggers.NO_FAULT not in occurrence.after
+        if triggers.NO_FAULT in occurrence.after:
+            return False
+        # One trial without faults is enough for each workload.
+        return failure.workload in {reduction.failure.workload for reduction in self.reductions if reduction.trials}
 
     def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
         """Returns, for each kind of crash that preceded the failure, a variant that is likelier to reproduce it.
@@ -265,71 +268,26 @@ class Reducer:
             variant = ALL
         else:
             return {}
-        kinds = self.space.kinds
-        return {name: variant for name in occurrence.after if name in kinds and variant in kinds[name].variants}
+        preceding_kinds = [name for name in occurrence.after if name in self.space.kinds]
+        return {name: variant for name in preceding_kinds if variant in self.space.kinds[name].variants}
+
+
+def _remove_trials(folder: Path, keep: Path) -> None:
+    for path in list(folder.glob("*")):
+        if path != keep:
+            shutil.rmtree(path, ignore_errors=True)
+
+
+def _failed_only_by_luck(shrunk: Shrunk) -> bool:
+    return shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0
 
 
 def _anomaly_positions(occurrence: Occurrence, folder: RunFolder) -> list[int]:
     """Returns the positions of an occurrence's anomalies in the verdict of its run."""
     verdict = decode_verdict(folder.verdict())
-    return [  # run.json would only supply the system's name, which the failures of a search leave empty
-        position
-        for position, symptom in signatures(run={}, verdict=verdict).items()
-        if msgspec.structs.replace(symptom, system="") == occurrence.group.primary
-        and triggers.circumstances_of(verdict.anomalies[position]) == occurrence.after
-    ]
-
-
-def _common_circumstances(shrunk: Shrunk) -> set[str]:
-    """Returns the circumstances that a schedule's failures share. Only their most frequent class of trigger counts."""
-    reproductions = [each for trial in shrunk.trials for each in trial.reproductions]
-    known_classes = [each.key.trigger for each in reproductions if each.key.trigger != triggers.UNKNOWN]
-    usual_class = mode(known_classes) if known_classes else triggers.UNKNOWN
-    return set.intersection(*(set(each.after) for each in reproductions if each.key.trigger == usual_class))
-
-
-def _symptom_shares(shrunk: Shrunk, trigger: str) -> dict[Failure, float]:
-    """Returns the share of a schedule's trials that showed each symptom, with this or an unknown class."""
-    if len(shrunk.trials) < 2:  # a single trial shows no rate
-        return {}
-    occurrences = occurrences_in(trial.outcome for trial in shrunk.trials)
-    shown = [each for each in occurrences if each.key.trigger in (trigger, triggers.UNKNOWN)]
-    trials_with: dict[tuple[str, ...], set[int]] = defaultdict(set)
-    for each in shown:
-        trials_with[each.key.symptom].add(each.outcome.number)
-    return {each.failure: round(len(trials_with[each.key.symptom]) / len(shrunk.trials), 2) for each in shown}
-
-
-def _labels_to_avoid(source: Occurrence, episode_names: Sequence[str]) -> Mapping[str, int]:
-    """Returns the labels (avoidance.py) of the first of these episodes that the run of `source` has played.
-
-    If it played none of them, these are the labels of its suspect episode. A schedule without episodes has none."""
-    played = source.outcome.reach.episodes if source.outcome.reach else ()
-    for episode in played:
-        if episode.name in episode_names:
-            return episode.labels
-    return source.suspect if episode_names else {}
-
-
-def _short_schedule(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
-    """Returns the record of a reduced schedule. It has what the trials showed, which may be less than `source` did."""
-    example = shrunk.example.reproductions[0]
-    episode_names = list(dict.fromkeys(each.kind for each in shrunk.schedule.episodes))
-    common = _common_circumstances(shrunk)
-    script = shrunk.schedule.script
-    return ShortSchedule(
-        failure=example.group.primary,
-        text=write_script(script) if script.faults else "",
-        options={},
-        size=str(shrunk.schedule),
-        failed=shrunk.rate.failed,
-        runs=shrunk.rate.runs,
-        recipe=shrunk.schedule.recipe,
-        episodes=tuple(episode_names),
-        circumstances=tuple(sorted(common)),
-        symptoms=tuple(_symptom_shares(shrunk, triggers.harshest_class(common)).items()),
-        labels=dict(_labels_to_avoid(source, episode_names)) if example.finding.hides_others else {},
-        needs_strict_power=shrunk.needs_strict_power,
-        needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in script.faults),
-        specific=None if example.failure == example.group.primary else example.failure,
-    )
+    positions = []
+    for position, symptom in anomaly_symptoms(verdict).items():
+        circumstances = triggers.circumstances_of(verdict.anomalies[position])
+        if symptom == occurrence.group.primary and circumstances == occurrence.after:
+            positions.append(position)
+    return positions

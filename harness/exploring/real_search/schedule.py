@@ -25,7 +25,8 @@ TICK_S: Final = 0.01
 """The time between two entries that only have to keep their order."""
 START_S: Final = 0.5
 BRIEFLY: Final = Condition(timeout_s=0.5)
-"""One healing hardly waits for another, because a server that is cut off may be unable to complete its restart."""
+"""By default, a fault is healed after a brief wait for the previous healing. A longer wait could be in vain, because a
+server that is still cut off may be unable to complete its restart."""
 
 
 @dataclass(frozen=True)
@@ -52,12 +53,14 @@ Steps = Sequence[Step]
 
 class Episode(NamedTuple):
     family: str
+    """The group of similar episodes that it belongs to, such as "failover"."""
     name: str
     steps: Steps
     choices: tuple[str, ...] = ()
     """Identifies the entry of the tables that it comes from."""
-    aim: tuple[str, str] | None = None
-    """For a strike at a moment, this describes its action there, and then any action there."""
+    strike_labels: tuple[str, str] | None = None
+    """If the episode strikes at an event, a narrow and a wide description of that (avoidance.py), such as
+    ("kill when a node is elected", "any strike when a node is elected")."""
 
     @property
     def faults(self) -> list[Fault]:
@@ -67,52 +70,77 @@ class Episode(NamedTuple):
 def compile_episodes(
     episodes: Iterable[Episode], ready: Condition, limit_s: float, throughout: Fault | None = None
 ) -> Script:
-    """Returns a schedule in which each episode waits for `ready`. Those that cannot end by `limit_s` are left out.
+    """Returns a schedule in which each episode waits for `ready`. Episodes that cannot end by `limit_s` are left out.
 
-    The fault `throughout` is active during all of them."""
+    The fault `throughout` is active during all episodes."""
     faults: list[ScriptedFault] = []
     loads: list[TimedCommand] = []
     clock_s = START_S
     for episode in episodes:
-        (first, *others), own_loads, end_s = _compile([ready, *episode.steps], clock_s)
-        if max([*(fault.until_s for fault in (first, *others)), *(load.at_s for load in own_loads)]) <= limit_s:
+        timeline = _Timeline(clock_s)
+        timeline.add_steps([ready, *episode.steps])
+        if timeline.ends_by(limit_s):
+            first, *others = timeline.faults
             faults += [replace(first, episode=episode.name), *others]
-            loads += own_loads
-            clock_s = end_s
+            loads += timeline.loads
+            clock_s = timeline.clock_s
     if throughout is not None and faults:
-        entry = ScriptedFault(
-            START_S - TICK_S, min(round(clock_s, 3), limit_s), throughout.kind, exact=throughout.details
-        )
+        end_s = min(round(clock_s, 3), limit_s)
+        entry = ScriptedFault(START_S - TICK_S, end_s, throughout.kind, exact=throughout.details)
         faults.insert(0, replace(entry, begin_when=ready, end_when=BRIEFLY))
     return Script(tuple(faults), timed_commands=tuple(loads))
 
 
-def _compile(steps: Steps, clock_s: float) -> tuple[list[ScriptedFault], list[TimedCommand], float]:
-    """Returns the faults of one episode in the order of their injection, its loads, and the time at which it ends."""
-    entries: list[ScriptedFault] = []
-    loads: list[TimedCommand] = []
-    active: list[tuple[Fault, int]] = []
-    remaining, awaited, is_paused = list(steps), None, False
-    while remaining or active:
-        step = remaining.pop(0) if remaining else Heal(active[-1][0])
-        now_s = round(clock_s, 3)
-        if awaited and is_paused:
-            awaited = replace(awaited, writes=0)
+class _Timeline:
+    """Turns the steps of one episode into schedule entries, starting at `clock_s`."""
+
+    def __init__(self, clock_s: float) -> None:
+        self.clock_s = clock_s
+        self.faults: list[ScriptedFault] = []
+        self.loads: list[TimedCommand] = []
+        self._unhealed: dict[int, Fault] = {}  # by position in `faults`
+        self._condition: Condition | None = None  # for the next injection or healing
+
+    def add_steps(self, steps: Steps) -> None:
+        for step in steps:
+            self._add(step)
+        for fault in reversed(list(self._unhealed.values())):
+            self._add(Heal(fault))
+
+    def ends_by(self, limit_s: float) -> bool:
+        times_s = [fault.until_s for fault in self.faults] + [load.at_s for load in self.loads]
+        return max(times_s) <= limit_s
+
+    def _add(self, step: Step) -> None:
+        is_load_paused = bool(self.loads) and self.loads[-1].command == Load(0)
+        if self._condition and is_load_paused:
+            self._condition = replace(self._condition, writes=0)
         if isinstance(step, Condition):
-            awaited = step
+            self._condition = step
         elif isinstance(step, Fault):
-            active.append((step, len(entries)))
-            entry = ScriptedFault(now_s, now_s, step.kind, step.variant, step.details)
-            entries.append(replace(entry, begin_when=awaited or Condition()))
-            clock_s, awaited = clock_s + TICK_S, None
+            self._inject(step)
         elif isinstance(step, Heal):
-            position = next(position for fault, position in active if fault == step.fault)
-            active.remove((step.fault, position))
-            entries[position] = replace(entries[position], until_s=now_s, end_when=awaited or BRIEFLY)
-            clock_s, awaited = clock_s + TICK_S, None
+            self._heal(step.fault)
         elif isinstance(step, Load):
-            loads.append(TimedCommand(now_s, step))
-            clock_s, is_paused = clock_s + TICK_S, step.per_second == 0
+            self.loads.append(TimedCommand(self._tick(), step))
         else:
-            clock_s += step
-    return entries, loads, clock_s
+            self.clock_s += step
+
+    def _inject(self, fault: Fault) -> None:
+        now_s = self._tick()
+        entry = ScriptedFault(now_s, now_s, fault.kind, fault.variant, fault.details)  # `_heal` sets its end
+        self._unhealed[len(self.faults)] = fault
+        self.faults.append(replace(entry, begin_when=self._condition or Condition()))
+        self._condition = None
+
+    def _heal(self, fault: Fault) -> None:
+        index = next(index for index, unhealed in self._unhealed.items() if unhealed == fault)
+        del self._unhealed[index]
+        self.faults[index] = replace(self.faults[index], until_s=self._tick(), end_when=self._condition or BRIEFLY)
+        self._condition = None
+
+    def _tick(self) -> float:
+        """Returns the time for a new entry, and advances the clock past it."""
+        now_s = round(self.clock_s, 3)
+        self.clock_s += TICK_S
+        return now_s

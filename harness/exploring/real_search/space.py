@@ -54,7 +54,14 @@ ACTIONS: Final = {
     "terminate": ("shutdowns", Effect.STOPS_PROCESS),
     **dict.fromkeys(CALL_ACTIONS, ("disks", Effect.IMPAIRS_DISK)),
 }
-"""For each action of a trigger, a capability and an effect. It is used if a kind of fault in the pool has both."""
+"""A trigger may use an action if some kind of fault in the pool needs this backend capability, and has this effect."""
+NO_ROLE: Final = ""
+
+
+def role_of_variant(variant: str) -> str:
+    """Returns the role to which the name of a fault's variant limits it, or NO_ROLE."""
+    _, _, role = variant.partition(IN_ROLE)
+    return role
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -85,7 +92,10 @@ class SearchSpace:
     def roles(self) -> dict[str, str]:
         """The role of each node. It is empty if the whole cluster has one role."""
         roles = {node.name: node.role for node in self.plan.topology}
-        return roles if len({*roles.values()}) > 1 else {}
+        return roles if len(set(roles.values())) > 1 else {}
+
+    def nodes_of(self, role: str) -> list[str]:
+        return [node for node in self.roles if self.roles[node] == role]
 
     @cached_property
     def supporting_roles(self) -> list[str]:
@@ -107,15 +117,17 @@ class SearchSpace:
         front = [node for node in self.plan.topology if node.clients]
         # A front end with a volume may still hand its work on. But several such nodes with strongly consistent reads
         # are more likely the replicas of a database.
-        may_delegate = len(front) == 1 or self.plan.experiment.read_mode == "eventual"
-        return all(node.stateless or (may_delegate and node.calls) for node in front)
+        if len(front) == 1 or self.plan.experiment.read_mode == "eventual":
+            return all(node.stateless or node.calls for node in front)
+        return all(node.stateless for node in front)
 
     def can_target(self, kind: str, role: str) -> bool:
-        """Returns whether the pool has this kind of fault for a role.
-
-        A variant that names no role hits only the roles that clients connect to."""
-        variant_roles = {variant.partition(IN_ROLE)[2] for variant in self.kinds[kind].variants}
-        return role in variant_roles or ("" in variant_roles and role not in self.supporting_roles)
+        """Returns whether the pool has this kind of fault for a role."""
+        variant_roles = set(map(role_of_variant, self.kinds[kind].variants))
+        if role in variant_roles:
+            return True
+        # A variant that names no role hits the roles that clients connect to.
+        return NO_ROLE in variant_roles and role not in self.supporting_roles
 
     @property
     def staged_kinds(self) -> list[str]:
@@ -129,8 +141,7 @@ class SearchSpace:
 
     def _allows(self, fault: Fault, replicas: Sequence[str]) -> bool:
         if fault.actions:  # it is a trigger
-            needs_disk = any(step.disk_call for step in parse_steps(fault.details or {}))
-            return self.actions.keys() >= set(fault.actions) and (self.has_faulty_disks or not needs_disk)
+            return self._allows_trigger(fault)
         kind = self.kinds.get(fault.kind)
         if kind is None:
             return False
@@ -141,9 +152,16 @@ class SearchSpace:
         nodes = [*replicas, *self.plan.topology.supporting_nodes]
         return self._may_target(fault.kind, fault.details) and _accepts(kind, fault.details, nodes)
 
+    def _allows_trigger(self, trigger: Fault) -> bool:
+        waits_for_disk = any(step.disk_call for step in parse_steps(trigger.details or {}))
+        if waits_for_disk and not self.has_faulty_disks:
+            return False
+        return all(action in self.actions for action in trigger.actions)
+
     def _may_target(self, kind: str, details: Mapping[str, Any]) -> bool:
-        """Returns False if the pool has a kind of fault only for some roles, and these details do not keep to them."""
-        if any(IN_ROLE not in variant for variant in self.kinds[kind].variants):
+        """Returns whether the nodes and links in a fault's details keep to the roles that the user has allowed."""
+        is_limited_to_roles = all(IN_ROLE in variant for variant in self.kinds[kind].variants)
+        if not is_limited_to_roles:
             return True
         nodes, links = details.get("nodes", ()), details.get("links", ())
         if not nodes and not links:
@@ -164,8 +182,8 @@ def _accepts(kind: FaultKind, details: Mapping[str, Any], nodes: Sequence[str]) 
 
 def _own_kinds(plan: Plan) -> set[str]:
     """Returns the names of the faults that the system or a file of the user defines."""
-    located = map(plugins.import_plugin, plan.experiment.plugin)
-    return {plugin.name for kind, plugin in (*plugins.contributions(plan.system), *located) if kind == "fault"}
+    user_plugins = map(plugins.import_plugin, plan.experiment.plugin)
+    return {plugin.name for kind, plugin in (*plugins.contributions(plan.system), *user_plugins) if kind == "fault"}
 
 
 def effects_of_kind(kind: FaultKind) -> Effects:
@@ -177,23 +195,15 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
     _check_options(options)
     plan, notice = _choose_backend(options)
     options = {**options, "cluster": plan.experiment.cluster}
-    excluded: Effects = frozenset()
-    if list(options.get("nemesis", [ALL])) == [ALL]:
-        # By default, the search injects only what the system claims to survive.
-        excluded = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
-        plan, _ = prepare_plan({**options, "nemesis": _default_faults(plan, excluded) or [NONE]})
-    allowed = {name: without_effects(kind, excluded) for name, kind in plan.kinds.items() if not is_triggered(kind)}
-    kinds = {name: kind for name, kind in allowed.items() if kind is not None}
-    has_triggers = "triggers" in plan.backend.capabilities and "triggers" not in plan.limitations
-    fixed_size = plan.backend.provides_servers or plan.experiment.inventory or isinstance(plan.system, AssignsRoles)
+    plan, kinds = _choose_faults(options, plan)
     space = SearchSpace(
         options=options,
         plan=plan,
         workloads=plan.experiment.workload if "workload" in options else _default_workloads(plan),
         kinds=kinds,
-        actions=_actions(kinds, plan) if has_triggers else {},
+        actions=_actions(kinds, plan),
         settings=_safe_settings(plan.system, options.get("param", ())),
-        resizable=not fixed_size,
+        resizable=not _has_fixed_size(plan),
     )
     return space, notice
 
@@ -203,7 +213,8 @@ def _check_options(options: Mapping[str, Any]) -> None:
         if key in options:
             raise BadInput(f"A search cannot use the option {OPTIONS[key].name!r}, because {reason}.")
     for pattern in options.get("expected", ()):
-        if split_pattern(pattern)[1] == "":  # that part is None for a pattern without "containing"
+        required_text = split_pattern(pattern)[1]  # None for a pattern without "containing"
+        if required_text == "":
             raise BadInput(f"{pattern!r} lacks the text after 'containing'.")
 
 
@@ -215,8 +226,25 @@ def _choose_backend(options: Mapping[str, Any]) -> tuple[Plan, str]:
     return plan, f"{LOCAL_NOTICE}\n{notice}" if notice else LOCAL_NOTICE
 
 
+def _choose_faults(options: Mapping[str, Any], plan: Plan) -> tuple[Plan, dict[str, FaultKind]]:
+    """Returns a plan with the pool's kinds of fault, and those kinds with only the variants that the search may use."""
+    excluded: Effects = frozenset()
+    if list(options.get("nemesis", [ALL])) == [ALL]:
+        # By default, the search injects only what the system claims to survive.
+        excluded = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
+        plan, _ = prepare_plan({**options, "nemesis": _default_faults(plan, excluded) or [NONE]})
+    kinds = {name: without_effects(kind, excluded) for name, kind in plan.kinds.items() if not is_triggered(kind)}
+    return plan, {name: kind for name, kind in kinds.items() if kind is not None}
+
+
+def _has_fixed_size(plan: Plan) -> bool:
+    return plan.backend.provides_servers or bool(plan.experiment.inventory) or isinstance(plan.system, AssignsRoles)
+
+
 def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:
-    """Returns `SearchSpace.actions`: the built-in ones that the pool allows, and own faults that can target a node."""
+    """Returns the built-in actions that the pool allows, and the user's own faults that can target a single node."""
+    if "triggers" not in plan.backend.capabilities or "triggers" in plan.limitations:
+        return {}
     actions: dict[str, str] = {}
     for action, (needs, effect) in ACTIONS.items():
         for name, kind in kinds.items():
@@ -273,12 +301,12 @@ def _safe_settings(system: System, given: Sequence[str]) -> dict[str, list[str]]
         for name, parameter in declared.items()
         if name not in fixed
     }
-    return {name: each for name, each in settings.items() if each}
+    return {name: values for name, values in settings.items() if values}
 
 
 def _safe_values(parameter: Parameter) -> list[Any]:
-    """Returns the safe values other than the default.
-
-    If the default is listed before them, it is kept in that place, because most runs use the first value."""
-    others = [value for value in parameter.safe if value != parameter.default]
-    return [parameter.default, *others] if others and parameter.safe[0] == parameter.default else others
+    """Returns the values to try for a parameter. Most runs use the first, so a default in that place is kept."""
+    non_defaults = [value for value in parameter.safe if value != parameter.default]
+    if non_defaults and parameter.safe[0] == parameter.default:
+        return [parameter.default, *non_defaults]
+    return non_defaults

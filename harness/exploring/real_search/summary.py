@@ -12,7 +12,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.exploring.real_search.items import count_situations, listed_events
+from raftstorm.harness.exploring.real_search.items import count_situations, listed_events, without_unsynced
 from raftstorm.harness.exploring.real_search.log_events import LOG, STATUS_EVENTS, crash_point_in
 from raftstorm.harness.exploring.real_search.reach import Reach, connection_name
 from raftstorm.harness.exploring.real_search.space import SearchSpace
@@ -103,8 +103,8 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
     runs = _measured(outcomes)
     seconds = sum(run.seconds for run in runs)
     fired = _fired_actions(runs)
-    seen = {event for run in runs for event in run.events} | fired.keys()
-    points = {event for event in seen if crash_point_in(event)}
+    events = {event for run in runs for event in run.events} | fired.keys()
+    points = {event for event in events if crash_point_in(event)}
     tried_points = points & fired.keys()
     return Reached(
         seconds=round(seconds, 3),
@@ -113,12 +113,12 @@ def add_up(outcomes: Sequence[Outcome]) -> Reached:
         elections=sum(run.elections for run in runs),
         writes=sum(run.writes for run in runs),
         writes_during_faults=sum(run.writes_during_faults for run in runs),
-        events_seen=dict(Counter(sorted(map(_topic, seen - points)))),
+        events_seen=dict(Counter(sorted(map(_topic, events - points)))),
         events_interrupted={event: dict(actions) for event, actions in fired.items() if event not in points},
         crash_points_seen=len(points),
         crash_points_tried=len(tried_points),
-        disk_calls_seen=len({listed_events(point)[0] for point in points}),  # the first is the call and file alone
-        disk_calls_tried=len({listed_events(point)[0] for point in tried_points}),
+        disk_calls_seen=len({without_unsynced(point) for point in points}),
+        disk_calls_tried=len({without_unsynced(point) for point in tried_points}),
         families=_family_totals(runs),
     )
 
@@ -136,22 +136,39 @@ def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
 
 
 def item_rows(outcomes: Sequence[Outcome]) -> list[ItemRow]:
-    """Returns a row for each event that items.py lists, or that a trigger has waited for."""
-    runs = observed(outcomes)
-    situations = {event: counts.most_common(1)[0][0] for event, counts in count_situations(runs).items()}
-    armed = sorted({pair for run in runs for pair in run.reach.armed})
-    events = {*situations, *(event for event, _ in armed)}
-    fired: dict[str, Counter[str]] = defaultdict(Counter)
-    for seen, actions in _fired_actions([run.reach for run in runs]).items():
-        general, *with_one_change = listed_events(seen)
-        events.add(general)
-        for event in (general, *with_one_change):
-            fired[event].update(actions)
+    """Returns a row for each event that items.py lists, that a trigger has waited for, or at which one has fired."""
+    runs = _measured(outcomes)
+    situations = _most_common_situations(outcomes)
+    armed = _armed_actions(runs)
+    fired = _fired_at_listed_events(runs)
+    events = {*situations, *armed, *map(without_unsynced, fired)}
     rows = []
     for event in sorted(events, key=_table_order):
-        never_fired = [action for awaited, action in armed if awaited == event and action not in fired[event]]
+        never_fired = sorted(armed[event] - fired[event].keys())
         rows.append(ItemRow(event, situations.get(event, ""), dict(fired[event]), never_fired))
     return rows
+
+
+def _most_common_situations(outcomes: Sequence[Outcome]) -> dict[str, str]:
+    counts_by_event = count_situations(observed(outcomes))
+    return {event: max(counts, key=counts.__getitem__) for event, counts in counts_by_event.items()}
+
+
+def _armed_actions(runs: Sequence[Reach]) -> defaultdict[str, set[str]]:
+    armed = defaultdict(set)
+    for run in runs:
+        for event, action in run.armed:
+            armed[event].add(action)
+    return armed
+
+
+def _fired_at_listed_events(runs: Sequence[Reach]) -> defaultdict[str, Counter[str]]:
+    """Counts a strike at a crash point once for the bare call, and once for the call with each unsynced change."""
+    fired: defaultdict[str, Counter[str]] = defaultdict(Counter)
+    for raw_event, actions in _fired_actions(runs).items():
+        for event in listed_events(raw_event):
+            fired[event].update(actions)
+    return fired
 
 
 def _table_order(event: str) -> tuple[int, str]:
@@ -199,11 +216,12 @@ def _topic(event: str) -> str:
 def version_notice(outcomes: Sequence[Outcome]) -> str | None:
     """Says that the latest build logs events that no earlier one did, which the search then tries first."""
     runs = _measured(outcomes)
-    earlier = {event for run in runs if run.build != runs[-1].build for event in run.events}
-    new = {event for run in runs if run.build == runs[-1].build for event in run.events} - earlier
-    if not earlier or not new:
+    older_runs = [run for run in runs if run.build != runs[-1].build]
+    old_events = {event for run in older_runs for event in run.events}
+    new_events = {event for run in runs for event in run.events} - old_events
+    if not old_events or not new_events:
         return None
-    return f"this version has shown {plural(len(new), 'event')} that the runs of earlier versions did not"
+    return f"this version has shown {plural(len(new_events), 'event')} that the runs of earlier versions did not"
 
 
 def describe_run(outcome: Outcome) -> str:
@@ -227,7 +245,8 @@ def _describe_verdict(outcome: Outcome) -> str:
 
 def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     """Yields what a search without a failure has not tested, each with its remedy."""
-    runs, reached = _measured(outcomes), add_up(outcomes)
+    runs = _measured(outcomes)
+    reached = add_up(outcomes)
     if not reached.seconds:
         return
     if failure := calibration_failure(observed(outcomes)):
@@ -237,7 +256,8 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
             f"{', '.join(forced)} did not exit at a stop signal and had to be killed. To test a graceful stop, "
             "check that the signal reaches the server, or raise the grace period."
         )
-    if SNAPSHOT not in reached.events_seen and (reached.has_leader or not space.keeps_data_elsewhere):
+    may_take_snapshots = reached.has_leader or not space.keeps_data_elsewhere
+    if may_take_snapshots and SNAPSHOT not in reached.events_seen:
         varied = f", beside {', '.join(space.settings)}" if space.settings else ""
         yield (
             "no snapshot was seen in the servers' logs. If they take snapshots, lower the threshold: declare it in the "

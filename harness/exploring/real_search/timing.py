@@ -23,6 +23,7 @@ MIN_FAILOVER_S: Final = 0.25
 UNMEASURED_FACTOR: Final = 2
 """Settings that no run has measured are assumed to fail over this many times as slowly as the usual ones."""
 DEFAULT_LATENCY_S: Final = 0.05
+DEFAULT_WRITES_PER_S: Final = 60
 RECENT_RUNS: Final = 10
 SERVED_WRITES: Final = 10
 """After this many writes, the cluster serves again."""
@@ -41,9 +42,7 @@ class Observed(NamedTuple):
 
 def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
     return [
-        Observed(setting_names(each.choices.get("param", ())), each.reach, each.faults)
-        for each in outcomes
-        if each.reach
+        Observed(setting_names(run.choices.get("param", ())), run.reach, run.faults) for run in outcomes if run.reach
     ]
 
 
@@ -53,6 +52,8 @@ def setting_names(settings: Iterable[str]) -> frozenset[str]:
 
 @dataclass(frozen=True)
 class Timing:
+    """How fast a cluster is. The properties are the conditions that episodes wait for, with suitable timeouts."""
+
     failover_s: float
     timeout_s: float
     """An episode waits at most this long for an effect. Some faults leave no quorum that could have one."""
@@ -94,7 +95,10 @@ class Timing:
 
     def _writes(self, wanted: int) -> int:
         """Returns `wanted`, scaled down if the cluster is too slow to serve MISSED_WRITES within MAX_WRITING_S."""
-        return max(1, min(wanted, round(self.writes_per_s * MAX_WRITING_S * wanted / MISSED_WRITES)))
+        possible_writes = self.writes_per_s * MAX_WRITING_S
+        if possible_writes >= MISSED_WRITES:
+            return wanted
+        return max(1, round(wanted * possible_writes / MISSED_WRITES))
 
 
 def calibration_s(runs: Sequence[Observed]) -> float | None:
@@ -108,8 +112,11 @@ def calibration_s(runs: Sequence[Observed]) -> float | None:
 
 def calibration_failure(runs: Sequence[Observed]) -> str | None:
     """Says that the search works with an assumed failover time, if it does."""
-    waits_s = [each for run in runs for each in run.reach.unanswered_s]
-    if not waits_s or calibration_s(runs) or any(run.reach.failovers_s for run in runs):
+    is_still_calibrating = calibration_s(runs) is not None
+    if is_still_calibrating or any(run.reach.failovers_s for run in runs):
+        return None
+    waits_s = [seconds for run in runs for seconds in run.reach.unanswered_s]
+    if not waits_s:  # no leader was ever away
         return None
     return (
         f"no failover was measured, although the leader was away for {max(waits_s):.0f} s, so the search assumes "
@@ -118,28 +125,43 @@ def calibration_failure(runs: Sequence[Observed]) -> str | None:
 
 
 def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timing:
-    """Returns the timing for a run that changes these parameters."""
+    """Returns the timing for a run that changes these parameters, preferably from runs that changed the same ones."""
+    all_runs = [run.reach for run in runs]
     with_same_settings = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
-    recent = (with_same_settings or [run.reach for run in runs])[-RECENT_RUNS:]
-    saturated = _saturated(recent) or _saturated(run.reach for run in runs) or recent
-    measured_s = [seconds for run in recent for seconds in run.failovers_s]
-    failover_s = max(MIN_FAILOVER_S, median_high(measured_s)) if measured_s else DEFAULT_FAILOVER_S
-    is_from_other_settings = bool(measured_s) and not with_same_settings
-    if is_from_other_settings:
-        failover_s *= UNMEASURED_FACTOR
-    timeout_s = round(1.0 + 2.5 * failover_s, 3)
+    recent = (with_same_settings or all_runs)[-RECENT_RUNS:]
+    failover_s, timeout_s = _failover_and_timeout_s(recent, has_same_settings=bool(with_same_settings))
+
+    saturated = _saturated_runs(recent, all_runs)
+    latencies_s = [run.latency_s for run in saturated if run.latency_s is not None]
+    write_rates = [run.writes / max(run.seconds - run.stalled_s, 1.0) for run in saturated]
     return Timing(
         failover_s=failover_s,
-        timeout_s=max(timeout_s, CALIBRATION_S[0]) if is_from_other_settings else timeout_s,
-        latency_s=median([run.latency_s for run in saturated if run.latency_s is not None] or [DEFAULT_LATENCY_S]),
+        timeout_s=timeout_s,
+        latency_s=median(latencies_s) if latencies_s else DEFAULT_LATENCY_S,
         served_per_s=max((run.served_per_s for run in saturated), default=inf),
-        writes_per_s=median(
-            [run.writes / max(run.seconds - run.stalled_s, 1.0) for run in saturated] or [MISSED_WRITES]
-        ),
-        followers=median_high([run.followers for run in recent] or [0]),
+        writes_per_s=median(write_rates) if write_rates else DEFAULT_WRITES_PER_S,
+        followers=median_high(run.followers for run in recent) if recent else 0,
     )
 
 
-def _saturated(runs: Iterable[Reach]) -> list[Reach]:
-    """Returns the runs under full load on fast links. Only those show how much the cluster can serve."""
-    return [run for run in runs if not run.background]
+def _failover_and_timeout_s(runs: Sequence[Reach], *, has_same_settings: bool) -> tuple[float, float]:
+    measured_s = [seconds for run in runs for seconds in run.failovers_s]
+    if not measured_s:
+        return DEFAULT_FAILOVER_S, _timeout_s(DEFAULT_FAILOVER_S)
+    failover_s = max(MIN_FAILOVER_S, median_high(measured_s))
+    if has_same_settings:
+        return failover_s, _timeout_s(failover_s)
+    assumed_s = failover_s * UNMEASURED_FACTOR
+    return assumed_s, max(_timeout_s(assumed_s), CALIBRATION_S[0])  # wait at least as long as a calibration
+
+
+def _timeout_s(failover_s: float) -> float:
+    return round(1.0 + 2.5 * failover_s, 3)
+
+
+def _saturated_runs(recent: list[Reach], all_runs: list[Reach]) -> list[Reach]:
+    """Returns the runs that best show how much the cluster can serve: those under full load on fast links, if any."""
+    for runs in (recent, all_runs):
+        if saturated := [run for run in runs if not run.background]:  # a background limits the load or adds latency
+            return saturated
+    return recent

@@ -23,7 +23,7 @@ from raftstorm.harness.errors import CannotRun, PluginError, RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
 from raftstorm.harness.exploring.bugs import DELETED_VALUE
-from raftstorm.harness.exploring.real_search.reach import measure
+from raftstorm.harness.exploring.real_search.reach import Reach, faults_by_episode, measure
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.trial import (
     Finding,
@@ -42,21 +42,23 @@ from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Harm, harm_of, signatures
+from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
-from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 
 SIGNALS_FILE: Final = "signals"
 """Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
 _RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
-LASTING: Final = 100
+MANY_WRONG_READS: Final = 100
 """A node that has served this many wrong reads is in a state that lasts."""
 
 
 @dataclass(frozen=True)
 class RealTrial:
+    """The plan of one run, as it is sent to a worker process."""
+
     needs_process: ClassVar[bool] = True
     experiment: Experiment
     """The options that all runs share, with this run's seed, and once it is submitted, its schedule and directory."""
@@ -64,6 +66,7 @@ class RealTrial:
     """The options that the user gave."""
     number: int
     choices: dict[str, Any]
+    """The options that the search chose for this run."""
     script: Script
     episodes: Sequence[Episode] = ()
     families: Sequence[str] = ()
@@ -72,11 +75,15 @@ class RealTrial:
     background: str = ""
     avoided: tuple[str, ...] = ()
     path: Path | None = None
-    """Where a trial of a reduction is stored. A run of the search itself has none."""
+    """Where a trial of the shrinker is stored. A run of the search itself has none."""
     mailbox: Path | None = None
     """A directory that the search shares with the runs on its own machine."""
     cache: dict[str, Any] | None = field(default=None, repr=False)
     """What earlier runs on this machine have computed (search_cache.py). The run adds to it."""
+
+    @property
+    def is_for_shrinker(self) -> bool:
+        return self.path is not None
 
     def outcome(self, **fields: Any) -> Outcome:
         return Outcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
@@ -119,7 +126,8 @@ class _Mailbox:
         if (directory := self.trial.mailbox) is None:
             return
         with suppress(OSError, StoreError):
-            if (status := msgspec.json.encode(TrialStatus(self.progress.phase, self.notices))) != self._posted:
+            status = msgspec.json.encode(TrialStatus(self.progress.phase, self.notices))
+            if status != self._posted:
                 write_atomically(directory / str(self.trial.number), status)
                 self._posted = status
             if (directory / SIGNALS_FILE).stat().st_size > self._signals:
@@ -148,11 +156,14 @@ def execute_trial(trial: RealTrial) -> TrialResult:
 
 def _execute(trial: RealTrial) -> TrialResult:
     started_s = time.monotonic()
-    meter, plan, display = CpuMeter(), plan_trial(trial), _Mailbox(trial)
+    meter = CpuMeter()
+    display = _Mailbox(trial)
+    plan = plan_trial(trial)
     root, name = Path(trial.experiment.results), str(trial.experiment.name)
     shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
     folder = create(root, name)
     plan = replace(plan, cluster_name=f"{name}-{token_hex(2)}")  # another search may have the same seed
+
     try:
         with abort_on_signal():
             verdict, interrupted = dispatch.execute(plan, folder, display.progress, display)
@@ -162,6 +173,7 @@ def _execute(trial: RealTrial) -> TrialResult:
     if interrupted and outcome.verdict is not Verdict.INVALID:
         folder.discard()
         return TrialResult(None)
+
     outcome = msgspec.structs.replace(outcome, wall_s=round(time.monotonic() - started_s, 3))
     result = TrialResult(outcome, folder.run().get("tested"), meter.read(), tuple(display.notices), trial.cache)
     if is_unremarkable(outcome) and not outcome.expected:
@@ -188,26 +200,18 @@ def plan_trial(trial: RealTrial) -> Plan:
 
 
 def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Outcome:
+    """Converts a run's verdict.json to an outcome. An expected failure does not make the outcome invalid."""
     results = msgspec.convert(verdict["checkers"], list[Result])
-    findings = _findings(trial, verdict, results) if verdict["verdict"] == Verdict.INVALID else ()
+    findings = _findings(trial, verdict, results) if verdict["verdict"] == Verdict.INVALID else []
     unexpected = tuple(finding for finding in findings if not finding.expected)
-    failovers = decode_verdict(verdict).availability.failovers
-    reach = None
-    if trial.path is None:  # the search learns nothing from the trials of a reduction
-        reach = measure(folder, failovers, trial.script, trial.episodes)
-    if reach is not None:
-        planned = {"families": tuple(trial.families), "background": trial.background, "avoided": trial.avoided}
-        reach = msgspec.structs.replace(reach, **planned)
-    reasons, all_shortfalls = unknown_reasons(results), shortfalls(results)
-    # The time limit may cut off the last episodes. A later run makes up for them, so a kind of fault that was never
-    # requested does not make this run unknown.
-    not_reached = {row["kind"] for row in verdict["faults"] if not row["asked"]}
-    remaining_shortfalls = {name: count for name, count in all_shortfalls.items() if name not in not_reached}
-    if all_shortfalls and not remaining_shortfalls:
-        reasons = ()
-    search_verdict = Verdict.UNKNOWN if reasons else Verdict.VALID  # an expected failure does not make it invalid
+    reasons, missing_counts = _why_unknown(verdict, results)
     if unexpected:
         search_verdict = Verdict.INVALID
+    elif reasons:
+        search_verdict = Verdict.UNKNOWN
+    else:
+        search_verdict = Verdict.VALID
+
     if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
         trial = replace(trial, choices={**trial.choices, "services": services})
     return trial.outcome(
@@ -216,47 +220,71 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         expected=tuple(finding for finding in findings if finding.expected),
         reasons=reasons,
         counts=coverage_counts(results),
-        shortfalls=remaining_shortfalls if search_verdict is Verdict.UNKNOWN else {},
+        shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
-        reach=reach,
+        reach=_reach(trial, verdict, folder),
     )
 
 
-def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[Finding, ...]:
-    """Returns the symptoms of a run, each with its circumstances and its earliest suspect episode.
+def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[tuple[str, ...], dict[str, int]]:
+    """Returns the reasons for an unknown verdict, and the counts of operations and faults that were not reached.
 
-    A symptom `hides_others` if it is not wrong data, if the wrong data lasts, or if a checker reached no verdict."""
+    A kind of fault that was never requested is no reason: the time limit cut it off, and a later run will have it."""
+    missing_counts = shortfalls(results)
+    cut_off = {row["kind"] for row in verdict["faults"] if not row["asked"]}
+    if missing_counts and cut_off.issuperset(missing_counts):
+        return (), {}
+    return unknown_reasons(results), {name: count for name, count in missing_counts.items() if name not in cut_off}
+
+
+def _reach(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Reach | None:
+    if trial.is_for_shrinker:  # the search learns nothing from such a trial
+        return None
+    reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
+    if reach is None:
+        return None
+    families = tuple(trial.families)
+    return msgspec.structs.replace(reach, families=families, background=trial.background, avoided=trial.avoided)
+
+
+def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> list[Finding]:
+    """Returns the symptoms of a run, each with its circumstances and the episode that it followed."""
     stored = decode_verdict(verdict)
-    # run.json would only supply the system's name, which the failures of a search leave empty.
-    by_position = signatures(run={}, verdict=stored)
-    symptoms = {position: msgspec.structs.replace(each, system="") for position, each in by_position.items()}
-    is_undecided = bool(unknown_reasons(results)) and not shortfalls(results)
-    episode_of = _episode_numbers(trial.script)
+    symptoms = anomaly_symptoms(stored)
+    a_checker_gave_up = bool(unknown_reasons(results)) and not shortfalls(results)
     findings = []
-    for finding in findings_in(verdict):
-        positions = [position for position, symptom in symptoms.items() if symptom == finding.failure]
+    for bare_finding in findings_in(verdict):
+        positions = [position for position, symptom in symptoms.items() if symptom == bare_finding.failure]
         anomalies = [stored.anomalies[position] for position in positions]
-        suspect_faults = [scripted_id(str(each.details.get(triggers.SUSPECT))) for each in anomalies]
-        causes = [cause for cause in stored.causes if not {*positions}.isdisjoint(cause.anomalies)]
-        lasts = any((claim.count or 0) >= LASTING for cause in causes for claim in cause.claims)
-        located = msgspec.structs.replace(
-            finding,
+        finding = msgspec.structs.replace(
+            bare_finding,
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
-            episode=min((episode_of[fault] for fault in suspect_faults if fault in episode_of), default=None),
-            hides_others=lasts or is_undecided or harm_of(finding.failure) is not Harm.WRONG_DATA,
+            episode=_first_suspect_episode(anomalies, trial.script),
+            hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
-        findings.append(located)
-        if anomalies and all(each.details.get(triggers.MISSED_DELETE) for each in anomalies):
-            findings.append(msgspec.structs.replace(located, kind=DELETED_VALUE))  # a second symptom; see bugs.py
-    return tuple(findings)
+        findings.append(finding)
+        if anomalies and all(anomaly.details.get(triggers.MISSED_DELETE) for anomaly in anomalies):
+            findings.append(msgspec.structs.replace(finding, kind=DELETED_VALUE))  # a second symptom; see bugs.py
+    return findings
 
 
-def _episode_numbers(script: Script) -> dict[str, int]:
-    """Returns the episode of each fault id, counted from 0. A fault before the first episode has none."""
-    numbers, episode = {}, -1
-    for position, fault in enumerate(script.faults, start=1):
-        if fault.episode:  # only the first fault of an episode has its name
-            episode += 1
-        if episode >= 0:
-            numbers[f"f{position}"] = episode
-    return numbers
+def anomaly_symptoms(verdict: StoredVerdict) -> dict[int, Failure]:
+    """Returns the symptom of each anomaly, by its position in the verdict. In a search, symptoms name no system."""
+    symptoms = signatures(run={}, verdict=verdict)
+    return {position: msgspec.structs.replace(symptom, system="") for position, symptom in symptoms.items()}
+
+
+def _first_suspect_episode(anomalies: Sequence[StoredAnomaly], script: Script) -> int | None:
+    suspect_faults = {scripted_id(str(anomaly.details.get(triggers.SUSPECT))) for anomaly in anomalies}
+    for position, episode in enumerate(faults_by_episode(script)):
+        if suspect_faults.intersection(episode.fault_ids):
+            return position
+    return None
+
+
+def _has_lasting_effect(failure: Failure, anomaly_positions: Sequence[int], verdict: StoredVerdict) -> bool:
+    """Returns True for a crash or an outage, and for wrong data that a node kept serving."""
+    if harm_of(failure) is not Harm.WRONG_DATA:
+        return True
+    causes = [cause for cause in verdict.causes if set(cause.anomalies).intersection(anomaly_positions)]
+    return any((claim.count or 0) >= MANY_WRONG_READS for cause in causes for claim in cause.claims)

@@ -22,7 +22,8 @@ from typing import Any, Final
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
 from raftstorm.harness.exploring.real_shrink.episodes import ScriptedEpisode, play, shifted, split_episodes
-from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
+from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
+from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.generator.base import NS
@@ -75,8 +76,8 @@ class FaultSelection:
     episodes: tuple[int, ...] = ()
     """Positions in `Recording.episodes`. If there are any, they are played instead of `faults`."""
     outage: int | None = None
-    """A position in `Recording.suspect_outages()`. That outage then replaces all `episodes` but the backgrounds, which
-    are the faults that last throughout (episodes.py)."""
+    """A position in `Recording.suspect_outages()`. If it is set, that single fault is played in place of each episode.
+    Backgrounds, which are the faults that last throughout the run, stay as they are."""
 
 
 @dataclass(frozen=True)
@@ -94,14 +95,13 @@ class Schedule:
     @property
     def options(self) -> dict[str, Any]:
         """The options of a run that plays this schedule."""
-        length_s = self.time_limit_s
-        # Once a cluster has failed, its episodes may wait until the time limit. So the limit is kept well below the sum
-        # of their longest waits.
-        limit_s = 2 * length_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, length_s)
+        # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
+        limit_s = 2 * self.time_limit_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, self.time_limit_s)
         return {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
 
     @property
     def description(self) -> str:
+        """Words such as "2 faults, 12 s: kill, partition; without --workload set"."""
         faults = plain(self.recipe, 120) if self.episodes else ", ".join(self.script.kinds)
         removed = ", ".join(sorted(setting.flags for setting in self.removed))
         text = f"{self}: {faults}" if faults else str(self)
@@ -137,27 +137,33 @@ def _schedule_of_faults(candidate: FaultSelection, recording: Recording) -> Sche
     if recording.operations:  # they were written for particular times
         candidate = replace(candidate, gap_s=inf, stretch=1.0)
     end_s = min(candidate.end_s, recording.length_s)
-    chosen = [recording.faults[position] for position in sorted(candidate.faults)]
-    kept = [fault for fault in chosen if fault.at_s < end_s]
-    faults = [replace(_with_targets(fault, kept, candidate), until_s=min(fault.until_s, end_s)) for fault in kept]
+    faults = _selected_faults(candidate, recording, end_s)
     new_time = _time_map(faults, end_s, candidate)
     length_s = max(MIN_LENGTH_S, new_time(end_s))
-    moved = [replace(fault, at_s=new_time(fault.at_s), until_s=new_time(fault.until_s)) for fault in faults]
-    loads = [replace(load, at_s=new_time(load.at_s)) for load in recording.loads if load.at_s < end_s]
-    repetitions = list(moved)
-    for number in range(1, candidate.repeats):
-        repetitions += [shifted(fault, number * length_s) for fault in moved]
+
+    moved_faults = [replace(fault, at_s=new_time(fault.at_s), until_s=new_time(fault.until_s)) for fault in faults]
+    moved_loads = [replace(load, at_s=new_time(load.at_s)) for load in recording.loads if load.at_s < end_s]
     script = Script(
-        tuple(repetitions),
+        tuple(shifted(fault, repeat * length_s) for repeat in range(candidate.repeats) for fault in moved_faults),
         tuple(operation for operation in recording.operations if operation.time < length_s * NS),
-        tuple(load for load in loads if load.at_s < length_s),
+        tuple(load for load in moved_loads if load.at_s < length_s),
     )
     return Schedule(script, round(candidate.repeats * length_s, 2), candidate.final_restart, candidate.removed)
 
 
+def _selected_faults(candidate: FaultSelection, recording: Recording, end_s: float) -> list[ScriptedFault]:
+    """Returns a candidate's faults at their recorded times, cut off at `end_s`."""
+    faults = [recording.faults[position] for position in sorted(candidate.faults)]
+    return [
+        replace(_with_targets(fault, faults, candidate), until_s=min(fault.until_s, end_s))
+        for fault in faults
+        if fault.at_s < end_s
+    ]
+
+
 def episodes_of(candidate: FaultSelection, recording: Recording) -> list[ScriptedEpisode]:
     """Returns what a candidate repeats, and its background."""
-    chosen = [recording.episodes[each] for each in candidate.episodes]
+    chosen = [recording.episodes[position] for position in candidate.episodes]
     if candidate.outage is not None:
         outage = recording.suspect_outages()[candidate.outage]
         return [episode if episode.is_background else outage for episode in chosen]
@@ -179,33 +185,23 @@ def repeated(candidate: FaultSelection, recording: Recording, times: int = REPEA
     return replace(candidate, repeats=times) if is_small else candidate
 
 
-def _with_targets(fault: RecordedFault, kept: Sequence[RecordedFault], candidate: FaultSelection) -> ScriptedFault:
+def _with_targets(fault: RecordedFault, faults: Sequence[RecordedFault], candidate: FaultSelection) -> ScriptedFault:
     """Returns the fault with its targets given by name or by role, as the candidate requires."""
     if candidate.pinned and fault.pinned_steps:
         return replace(fault.by_name, exact={STEPS: fault.pinned_steps})
     if candidate.by_name:
         return fault.by_name
     # During another fault there may be no leader, and a target that is given by role would then wait for one.
-    may_lack_leader = any(other.at_s < fault.at_s < other.until_s for other in kept)
+    may_lack_leader = any(other.at_s < fault.at_s < other.until_s for other in faults)
     return fault.as_seen if may_lack_leader else fault.by_role
 
 
 def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: FaultSelection) -> Callable[[float], float]:
-    """Returns the piecewise linear function from recorded times to the candidate's times.
+    """Returns the function from recorded times to the candidate's times.
 
-    Its corners are the times at which a fault begins or ends. Those that differ stay at least a tick apart."""
+    The times at which a fault begins or ends divide the run into periods, and each period is scaled on its own."""
     old_s = sorted({0.0, end_s, *(fault.at_s for fault in faults), *(fault.until_s for fault in faults)})
-    gap_s = candidate.gap_s if faults else candidate.gap_s * GAPS_WITHOUT_FAULTS
-    lengths_s = []
-    for begin_s, until_s in pairwise(old_s):
-        if any(fault.at_s <= begin_s < fault.until_s for fault in faults):
-            lengths_s.append((until_s - begin_s) * candidate.stretch)
-        else:
-            lengths_s.append(min(until_s - begin_s, gap_s))
-    digits = 1 if min(lengths_s) >= MIN_FAULT_S else 2  # people will read and edit these times
-    new_s = [0.0]
-    for time_s in accumulate(lengths_s):
-        new_s.append(max(round(time_s, digits), new_s[-1] + TICK_S))
+    new_s = _boundaries_s([_new_length_s(begin_s, until_s, faults, candidate) for begin_s, until_s in pairwise(old_s)])
 
     def interpolate(time_s: float) -> float:
         after = min(bisect_right(old_s, time_s), len(old_s) - 1)
@@ -216,8 +212,26 @@ def _time_map(faults: Sequence[ScriptedFault], end_s: float, candidate: FaultSel
     return interpolate
 
 
+def _new_length_s(begin_s: float, until_s: float, faults: Sequence[ScriptedFault], candidate: FaultSelection) -> float:
+    """Stretches a period with a fault, and shortens a period without."""
+    if any(fault.at_s <= begin_s < fault.until_s for fault in faults):
+        return (until_s - begin_s) * candidate.stretch
+    longest_s = candidate.gap_s if faults else candidate.gap_s * GAPS_WITHOUT_FAULTS
+    return min(until_s - begin_s, longest_s)
+
+
+def _boundaries_s(lengths_s: Sequence[float]) -> list[float]:
+    """Returns when consecutive periods of these lengths begin and end: rounded, but at least a tick apart."""
+    digits = 1 if min(lengths_s) >= MIN_FAULT_S else 2  # people will read and edit these times
+    times_s = [0.0]
+    for time_s in accumulate(lengths_s):
+        times_s.append(max(round(time_s, digits), times_s[-1] + TICK_S))
+    return times_s
+
+
 def whole_run(recording: Recording) -> FaultSelection:
-    faults, episodes = frozenset(range(len(recording.faults))), tuple(range(len(recording.episodes)))
+    faults = frozenset(range(len(recording.faults)))
+    episodes = tuple(range(len(recording.episodes)))
     return FaultSelection(faults, final_restart=recording.final_restart, episodes=episodes)
 
 
@@ -266,12 +280,14 @@ class TimelineCandidates:
 
         The whole run comes first, because a part that passes means nothing until the failure is known to recur."""
         recording = self.recording
-        whole, suspects = whole_run(recording), _distinct_suspects(recording)
+        whole = whole_run(recording)
+        suspects = _distinct_suspects(recording)
         single_faults = [FaultSelection(recording.with_outages([position]), GAP_S) for position in suspects[:3]]
         pinnable = {position for position, fault in enumerate(recording.faults) if fault.pinned_steps}
+
         guesses = [whole]
-        guesses += [replace(each, pinned=True) for each in single_faults if each.faults & pinnable]
-        guesses += [with_ample_time(each, recording) for each in single_faults]
+        guesses += [replace(guess, pinned=True) for guess in single_faults if guess.faults & pinnable]
+        guesses += [with_ample_time(guess, recording) for guess in single_faults]
         guesses.append(without_faults(recording))
         if single_faults:
             likeliest = single_faults[0]
@@ -325,7 +341,7 @@ class TimelineCandidates:
     def more_reliable(self, accepted: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
         """Yields ever larger candidates that may fail more often than the last one that was accepted."""
         best = accepted[-1]
-        before_shortening = next(each for each in accepted if each.faults == best.faults)
+        before_shortening = next(earlier for earlier in accepted if earlier.faults == best.faults)
         yield repeated(best, self.recording)
         yield before_shortening
         yield with_ample_time(before_shortening, self.recording)

@@ -2,6 +2,9 @@
 
 A race may be hit by one failover in twenty, so a single fault is no regression test. A candidate therefore fills the
 time of the episodes that it removes with more of those that remain, and so fails more often than the recorded run.
+
+Episodes are given by their positions in `Recording.episodes`. A *background* is a fault that lasts throughout the run,
+such as slow links. It is listed as an episode, but is not repeated.
 """
 
 from __future__ import annotations
@@ -34,29 +37,33 @@ class EpisodeCandidates:
     """The first guesses repeat their episodes for about this long. Each further round doubles that."""
 
     def guesses(self) -> Iterator[FaultSelection]:
-        """Yields the candidates to try first. They grow, because one episode may prepare the failure in another.
+        """Yields the candidates to try first. They grow, because one episode may prepare the failure in another."""
+        episodes = self.recording.episodes
+        whole = whole_run(self.recording)
+        suspects = [position for position in self.parts(whole) if not episodes[position].is_background]
+        backgrounds = [position for position, episode in enumerate(episodes) if episode.is_background]
 
-        They are: no fault, the likeliest fault, its episode, that episode with others, and the whole run."""
-        recording, whole = self.recording, whole_run(self.recording)
-        likeliest, *others = [part for part in self.parts(whole) if not recording.episodes[part].is_background]
-        background = [position for position, episode in enumerate(recording.episodes) if episode.is_background]
-        other_workloads = frozenset(each for each in recording.settings if each.key == "workload")
-        if not recording.needs_faults:
-            yield without_faults(recording)
-        if background:  # if the episode fails without the background, no later trials are needed to remove that
-            yield self._repeat([likeliest], self.trial_s)
+        if not self.recording.needs_faults:
+            yield without_faults(self.recording)
+        if backgrounds:  # if the likeliest episode fails without them, no later trials are needed to remove them
+            yield self._repeat(suspects[:1], self.trial_s)
         for round_number in range(GUESS_ROUNDS):
             seconds = self.trial_s * 2**round_number
-            for outage in range(len(recording.suspect_outages())):
-                yield self._repeat([likeliest, *background], seconds, outage)
-            alone = self._repeat([likeliest, *background], seconds)
-            if other_workloads:  # they take requests from the one that shows the failure
-                yield replace(alone, removed=other_workloads)
-            yield alone
-            yield self._repeat([likeliest, *others[:1], *background], seconds)
+            yield from self._variants_of_one_episode(suspects[:1] + backgrounds, seconds)
+            yield self._repeat(suspects[:2] + backgrounds, seconds)
             if round_number > 0:  # the first round is too short to repeat so many episodes often
-                yield self._repeat([likeliest, *others[:3], *background], seconds)
+                yield self._repeat(suspects[:4] + backgrounds, seconds)
                 yield whole
+
+    def _variants_of_one_episode(self, positions: Sequence[int], seconds: float) -> Iterator[FaultSelection]:
+        """Yields single faults in place of the episode, the episode with one workload, and the episode as it was."""
+        for outage in range(len(self.recording.suspect_outages())):
+            yield self._repeat(positions, seconds, outage)
+        as_recorded = self._repeat(positions, seconds)
+        other_workloads = frozenset(setting for setting in self.recording.settings if setting.key == "workload")
+        if other_workloads:  # they take requests from the workload that shows the failure
+            yield replace(as_recorded, removed=other_workloads)
+        yield as_recorded
 
     def parts(self, candidate: FaultSelection) -> list[int]:
         """Returns the position of one episode of each kind in a candidate, the likeliest cause first."""
@@ -68,7 +75,7 @@ class EpisodeCandidates:
 
     def with_only(self, candidate: FaultSelection, parts: Sequence[int], attempt: int) -> FaultSelection | None:
         """Returns a candidate of the same length with only these parts, or None if all of them are backgrounds."""
-        if all(self.recording.episodes[each].is_background for each in parts):
+        if all(self.recording.episodes[position].is_background for position in parts):
             return None
         seconds = schedule_of(candidate, self.recording).time_limit_s
         if attempt > 0:  # the candidate may have been lucky to fail in so little time
@@ -77,7 +84,7 @@ class EpisodeCandidates:
 
     def shorter(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
         """Yields the candidate with a quarter of its repetitions, but with at least about REPEATS faults."""
-        faults_per_episode = max((len(each.faults) for each in episodes_of(candidate, self.recording)), default=1)
+        faults_per_episode = max((len(episode.faults) for episode in episodes_of(candidate, self.recording)), default=1)
         repeats = max(ceil(REPEATS / faults_per_episode), ceil(candidate.repeats / 4))
         if 2 * repeats <= candidate.repeats:
             yield replace(candidate, repeats=repeats)
@@ -90,5 +97,6 @@ class EpisodeCandidates:
     def _repeat(self, positions: Iterable[int], seconds: float, outage: int | None = None) -> FaultSelection:
         """Returns the candidate that repeats some episodes, in their recorded order, for about this long."""
         candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)), outage=outage)
-        lengths_s = [each.took_s for each in episodes_of(candidate, self.recording) if not each.is_background]
-        return replace(candidate, repeats=max(ceil(REPEATS / len(lengths_s)), round(seconds / sum(lengths_s))))
+        lengths_s = [episode.took_s for episode in episodes_of(candidate, self.recording) if not episode.is_background]
+        min_repeats = ceil(REPEATS / len(lengths_s))  # a trial plays at least REPEATS episodes
+        return replace(candidate, repeats=max(min_repeats, round(seconds / sum(lengths_s))))

@@ -2,13 +2,12 @@
 
 A random trigger takes any crash point, and what a power failure loses is random too, so a plain replay seldom fails.
 The call at which the trigger fired identifies the moment badly, because it may belong to an unrelated task of the
-server. So the new trigger waits until the rarest of the changes that were unsynced then is unsynced again, and lets as
-many calls pass as had passed in the failing run.
+server. The changes that were unsynced at that call identify it better. So the new trigger waits for the rarest of
+them, such as "truncation of vote", and then lets as many calls pass as had passed in the failing run.
 """
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -30,25 +29,37 @@ class _Hit(NamedTuple):
 
 
 def pinned_steps(
-    trigger: str, steps: Sequence[Step], blamed: frozenset[str], history: History, seen: Sequence[Occurrences]
+    trigger: str, steps: Sequence[Step], blamed: frozenset[str], history: History, points: Sequence[Occurrences]
 ) -> list[Step]:
-    """Returns the new steps for the trigger with this id, or none unless a `blamed` action hit a crash point.
+    """Returns the new steps for the trigger with this id, or none unless a `blamed` step hit a crash point.
 
-    `seen` has the run's crash points. In the history, step 2 of the trigger f7 is the fault f7-2."""
-    trigger_events = _events(trigger, history)
-    armed_ns = trigger_events[0].time if trigger_events else None  # when the current step began to wait
+    `points` has the run's crash points. In the history, step 2 of the trigger f7 is the fault f7-2."""
     for number, step in enumerate(steps, start=1):
-        action = f"{trigger}-{number}"
-        events = _events(action, history)
-        # An action's events are its request, its injection, and then the request to heal it. If the history ends
-        # before the third, the last one stands in for it.
-        healing_ns = events[:3][-1].time if events else None
-        hit = _hit(events) if action in blamed else None
-        if hit and armed_ns is not None and healing_ns is not None:
-            kept = {key: value for key, value in step.items() if key not in ("other_than", "skip")}
-            return [kept | _condition(hit, armed_ns, healing_ns, seen)] * TRIES
-        armed_ns = healing_ns
+        step_id = f"{trigger}-{number}"
+        if step_id not in blamed:
+            continue
+        events = _events(step_id, history)
+        hit = _hit(events)
+        armed_ns = _armed_ns(trigger, number, history)
+        if hit and armed_ns is not None:
+            new_step = {key: value for key, value in step.items() if key not in ("other_than", "skip")}
+            new_step |= _condition(hit, armed_ns, _healing_ns(events), points)
+            return [new_step] * TRIES
     return []
+
+
+def _armed_ns(trigger: str, step_number: int, history: History) -> int | None:
+    """Returns when a step began to wait: when the trigger was requested, or when the previous step was healed."""
+    if step_number == 1:
+        events = _events(trigger, history)
+        return events[0].time if events else None
+    events = _events(f"{trigger}-{step_number - 1}", history)
+    return _healing_ns(events) if events else None
+
+
+def _healing_ns(events: Sequence[Event]) -> int:
+    """A step's events are its request, its injection, and the request to heal it. The history may end before that."""
+    return events[2].time if len(events) > 2 else events[-1].time
 
 
 def _events(fault: str, history: History) -> list[Event]:
@@ -64,19 +75,22 @@ def _hit(events: Sequence[Event]) -> _Hit | None:
     return None
 
 
-def _condition(hit: _Hit, since_ns: int, until_ns: int, seen: Sequence[Occurrences]) -> dict[str, Any]:
+def _condition(hit: _Hit, since_ns: int, until_ns: int, points: Sequence[Occurrences]) -> dict[str, Any]:
     """Returns the keys that make a step wait for the moment of a hit.
 
     The original step waited from `since_ns` to `until_ns`. The new one skips as many calls as passed in that time."""
     if not hit.point.unsynced:
         return {"points": [str(hit.point)]}
-    counts: Counter[Unsynced] = Counter()
-    for each in seen:
-        counts.update(dict.fromkeys(each.crash_point.unsynced, each.count))
-    rarest = min(hit.point.unsynced, key=counts.__getitem__)
-    with_rarest = [each for each in seen if each.node == hit.node and rarest in each.crash_point.unsynced]
-    calls_ns = [time_ns for each in with_rarest for time_ns in each.times_ns if since_ns < time_ns <= until_ns]
+    rarest = min(hit.point.unsynced, key=lambda change: _calls_while_unsynced(change, points))
+    calls_ns = []
+    for point in points:
+        if point.node == hit.node and rarest in point.crash_point.unsynced:
+            calls_ns += [time_ns for time_ns in point.times_ns if since_ns < time_ns <= until_ns]
     condition: dict[str, Any] = {"on": DISK_PREFIX.strip(), "points": [str(CrashPoint(unsynced=(rarest,)))]}
     if len(calls_ns) > 1:
         condition["skip"] = len(calls_ns) - 1
     return condition
+
+
+def _calls_while_unsynced(change: Unsynced, points: Sequence[Occurrences]) -> int:
+    return sum(point.count for point in points if change in point.crash_point.unsynced)

@@ -2,8 +2,8 @@
 
     try guesses -> remove faults -> shorten -> measure on fresh runs -> remove settings
 
-Each step proposes candidates (candidate.py), runs trials of them, and *accepts* one that fails as the best so far. One
-failure proves that a candidate can fail, but one pass proves little, so candidates get several trials.
+Each step proposes candidates (candidate.py), runs trials of them, and *accepts* one that fails as the smallest so far.
+One failure proves that a candidate can fail, but one pass proves little, so candidates get several trials.
 
 This favours candidates that were lucky, so the failure rate is *measured* in separate trials at the end. If the rate is
 low, the last step probably went too far, and a longer candidate is measured instead. The earlier steps reserve time
@@ -38,6 +38,7 @@ from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeCandid
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target
+from raftstorm.harness.exploring.trial import Outcome
 
 MAX_ATTEMPTS: Final = 4
 """The most trials that a subset of the faults gets."""
@@ -86,6 +87,10 @@ class _Result(NamedTuple):
     candidate: FaultSelection
     trial: FinishedTrial
 
+    def complexity(self) -> tuple[int, bool]:
+        """Fewer episodes are simpler, and then a trial without other failures, which would blur the result."""
+        return len(self.candidate.episodes), bool(self.trial.other_failures)
+
 
 def _conclusive(trials: Iterable[FinishedTrial]) -> list[FinishedTrial]:
     return [trial for trial in trials if trial.outcome.verdict is not Verdict.UNKNOWN]
@@ -113,6 +118,7 @@ class RealShrinker:
     def __post_init__(self) -> None:
         recording = self.recording
         self.trials: list[FinishedTrial] = []
+        """All trials, including any that could not run."""
         self.errors: list[str] = []
         """The errors of the latest trials, if they could not run. One that does run clears them."""
         self._candidates = (
@@ -120,10 +126,18 @@ class RealShrinker:
         )
         self._trials_of: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
         self._measured: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
-        """Those trials of each candidate that count towards its rate."""
+        """The subset of `_trials_of` that was run in order to measure a candidate's failure rate."""
         self._accepted: list[FaultSelection] = []
         """Candidates that have failed, each smaller than the one before."""
-        self._passed_without_strict_power = self._interrupted = self._out_of_time = False
+        self._passed_without_strict_power = False
+        self._interrupted = False
+        self._out_of_time = False
+        """True once `_check_time` has refused something."""
+
+    @property
+    def _smallest(self) -> FaultSelection:
+        """The smallest candidate that has failed. If it proves unreliable, `_final_choice` may be a larger one."""
+        return self._accepted[-1]
 
     @property
     def caveat(self) -> str | None:
@@ -138,16 +152,16 @@ class RealShrinker:
     def attempts(self) -> str:
         """Says what was tried, if no trial showed the failure."""
         whole = whole_run(self.recording)
-        of_whole = self._trials_of[whole] + self._trials_of[replace(whole, by_name=True)]
-        of_parts = sum(map(len, self._trials_of.values())) - len(of_whole)
-        if conclusive := _conclusive(of_whole):
-            parts = f", or in {plural(of_parts, 'run')} of parts of it" if of_parts else ""
+        whole_trials = self._trials_of[whole] + self._trials_of[replace(whole, by_name=True)]
+        part_runs = sum(map(len, self._trials_of.values())) - len(whole_trials)
+        if conclusive := _conclusive(whole_trials):
+            parts = f", or in {plural(part_runs, 'run')} of parts of it" if part_runs else ""
             return f"its failure did not recur in {plural(len(conclusive), 'run')} of the whole schedule{parts}"
-        if of_whole:
-            reason = next(iter(of_whole[-1].outcome.reasons), "")
-            return f"the whole schedule was inconclusive in {plural(len(of_whole), 'run')} ({reason})"
-        if of_parts:
-            return f"the whole schedule was never run, and {plural(of_parts, 'run')} of parts of it did not fail alike"
+        if whole_trials:
+            reason = next(iter(whole_trials[-1].outcome.reasons), "")
+            return f"the whole schedule was inconclusive in {plural(len(whole_trials), 'run')} ({reason})"
+        if part_runs:
+            return f"the whole schedule was never run, and {plural(part_runs, 'run')} of parts of it did not fail alike"
         return "no trial was completed"
 
     def shrink(self) -> Shrunk | None:
@@ -164,9 +178,10 @@ class RealShrinker:
             self.runner.stop(abort=True)
         if not self._accepted:
             return None
-        best = self._final_choice()
-        rate, trials = self._rate(best), self._trials_of[best]
-        example = [each for each in trials if each.reproductions][-1]
+        candidate = self._final_choice()
+        rate = self._rate(candidate)
+        trials = self._trials_of[candidate]
+        example = next(trial for trial in reversed(trials) if trial.reproductions)
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = self._passed_without_strict_power and rate.failed > rate.runs / 2
         return Shrunk(example.schedule, rate, example, trials, needs_strict_power)
@@ -179,54 +194,62 @@ class RealShrinker:
             return False
         self._out_of_time = False  # what was skipped so far no longer matters
         self.progress.begin("reducing faults")
-        if self._best == whole_run(self.recording):  # a good guess saves most of the long trials of delta debugging
-            untried = [each for each in dict.fromkeys(guesses) if not self._trials_of[each]]
-            self._accept_first_failure([each for each in untried if each.pinned or self._has_fewer_faults(each)])
+        if self._smallest == whole_run(self.recording):  # a good guess saves most of the trials of delta debugging
+            untried = [guess for guess in dict.fromkeys(guesses) if not self._trials_of[guess]]
+            self._accept_first_failure([guess for guess in untried if guess.pinned or self._has_fewer_faults(guess)])
         return True
 
     def _has_fewer_faults(self, candidate: FaultSelection) -> bool:
-        return len(self._schedule(candidate).script.faults) < len(self._schedule(self._best).script.faults)
+        return len(self._schedule(candidate).script.faults) < len(self._schedule(self._smallest).script.faults)
 
     def _remove_faults(self) -> None:
-        # The parts are faults or episodes. `minimize` removes them from the front first, so the likeliest causes go to
-        # the back. Its result is not needed, because the callback accepts each smaller candidate.
-        minimize(self._candidates.parts(self._best)[::-1], lambda _, subsets: self._first_failing_parts(list(subsets)))
+        """Removes *parts*, which are faults or episodes, by delta debugging."""
+        parts = self._candidates.parts(self._smallest)
+        parts.reverse()  # `minimize` removes from the front first, so the likeliest causes go to the back
+        minimize(parts, lambda _, subsets: self._accept_fewer_parts(list(subsets)))
 
-    def _first_failing_parts(self, subsets: Sequence[Sequence[int]]) -> int | None:
-        """Accepts the first of these subsets of the best candidate's parts that fails, and returns its index.
-
-        Each subset gets one trial before any gets a second. The more trials the best candidate needed in order to fail,
-        the more each subset gets."""
-        best = self._best
-        for attempt in range(min(MAX_ATTEMPTS, len(self._trials_of[best]) + 1)):
-            candidates = [self._candidates.with_only(best, subset, attempt) for subset in subsets]
-            needing_a_trial = [each for each in candidates if each and len(self._trials_of[each]) <= attempt]
-            if self._accept_first_failure(needing_a_trial, reserved_measurements=1):
-                return candidates.index(self._best)
+    def _accept_fewer_parts(self, subsets: Sequence[Sequence[int]]) -> int | None:
+        """Accepts the first of these subsets that fails, and returns its index. The subsets take turns."""
+        current = self._smallest
+        # The more trials the current candidate needed in order to fail, the more each subset gets.
+        attempts = min(MAX_ATTEMPTS, len(self._trials_of[current]) + 1)
+        for attempt in range(attempts):
+            candidates = [self._candidates.with_only(current, subset, attempt) for subset in subsets]
+            playable = [candidate for candidate in candidates if candidate is not None]
+            due = [candidate for candidate in playable if len(self._trials_of[candidate]) <= attempt]
+            if accepted := self._accept_first_failure(due, reserved_measurements=1):
+                return candidates.index(accepted)
         return None
 
     def _relax_power(self) -> None:
         """Finds out whether a failure needs power failures that lose more than Linux's file systems can."""
-        if not self._schedule(self._best).script.has_strict_power:
+        if not self._schedule(self._smallest).script.has_strict_power:
             return
-        relaxed = replace(self._best, relaxed=True)
+        relaxed = replace(self._smallest, relaxed=True)
         if not self._accept_first_failure([relaxed] * MAX_ATTEMPTS, reserved_measurements=1):
             self._passed_without_strict_power = len(_conclusive(self._trials_of[relaxed])) >= CONFIRMATIONS
 
     def _shorten(self) -> None:
-        """Accepts ever shorter candidates. It reserves two measurements, since the shortest may prove unreliable."""
         self.progress.begin("reducing time")
-        while self._schedule(self._best).time_limit_s > self.short_enough_s:
-            untried = (each for each in self._candidates.shorter(self._best) if not self._trials_of[each])
-            if not any(self._accept_if_it_always_fails(each, reserved_measurements=2) for each in untried):
+        while self._schedule(self._smallest).time_limit_s > self.short_enough_s:
+            if not self._accept_shorter():
                 return
 
+    def _accept_shorter(self) -> bool:
+        for candidate in self._candidates.shorter(self._smallest):
+            if self._trials_of[candidate]:
+                continue
+            # If the shortest candidate proves unreliable, a second candidate must be measured.
+            if self._accept_if_it_always_fails(candidate, reserved_measurements=2):
+                return True
+        return False
+
     def _measure(self) -> None:
-        """Measures the best candidate, and then ever larger ones until one is reliable or the time is up."""
+        """Measures the smallest candidate, and then ever larger ones until one is reliable or the time is up."""
         larger = self._candidates.more_reliable(self._accepted)
-        finalists = list(dict.fromkeys([self._best, *larger]))[:MAX_MEASUREMENTS]
+        finalists = list(dict.fromkeys([self._smallest, *larger]))[:MAX_MEASUREMENTS]
         for candidate, fallback in zip_longest(finalists, finalists[1:]):
-            if self._measured and not self._has_time(self._measurement_s(candidate)):
+            if self._measured and not self._check_time(self._measurement_s(candidate)):
                 break
             self._measure_one(candidate, fallback)
             if self._is_reliable(candidate):
@@ -236,11 +259,13 @@ class RealShrinker:
     def _measure_one(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
         self.progress.begin("measuring")
-        for batch in self._run([candidate] * (self.measured_runs - self._rate(candidate).runs)):
-            self._measured[candidate] += [each.trial for each in batch]
+        missing_runs = self.measured_runs - self._rate(candidate).runs
+        tolerated_passes = (1 - RELIABLE_SHARE) * self.measured_runs
+        for batch in self._run([candidate] * missing_runs):
+            self._measured[candidate] += [result.trial for result in batch]
             rate = self._rate(candidate)
-            cannot_become_reliable = rate.runs - rate.failed > (1 - RELIABLE_SHARE) * self.measured_runs
-            if cannot_become_reliable and fallback and self._has_time(self._measurement_s(fallback)):
+            is_unreliable = rate.runs - rate.failed > tolerated_passes
+            if is_unreliable and fallback and self._check_time(self._measurement_s(fallback)):
                 return
 
     def _remove_settings(self) -> None:
@@ -249,29 +274,34 @@ class RealShrinker:
         if not self._is_reliable(chosen):
             return
         self.progress.begin("reducing settings")
-        self._accept(chosen)  # it becomes the best candidate, from which settings are removed
-        remaining = [each for each in self.recording.settings if each not in chosen.removed]
-        minimize(remaining, lambda _, subsets: self._first_failing_settings(subsets))
-        self._measure_one(self._best)
+        self._accept(chosen)  # shrinking goes on from here, even if a smaller candidate has failed
+        remaining = [setting for setting in self.recording.settings if setting not in chosen.removed]
+        minimize(remaining, lambda _, subsets: self._accept_fewer_settings(subsets))
+        self._measure_one(self._smallest)
 
-    def _first_failing_settings(self, subsets: Iterable[Sequence[Setting]]) -> int | None:
-        """Accepts the first of these subsets of the settings with which the best candidate fails. Returns its index."""
+    def _accept_fewer_settings(self, subsets: Iterable[Sequence[Setting]]) -> int | None:
+        """Accepts the first of these subsets of the settings that still fails, and returns its index."""
         for index, kept in enumerate(subsets):
-            candidate = replace(self._best, removed=frozenset(self.recording.settings) - frozenset(kept))
+            candidate = replace(self._smallest, removed=frozenset(self.recording.settings) - frozenset(kept))
             if self._accept_if_it_always_fails(candidate, reserved_measurements=1):
                 return index
         return None
 
     def _final_choice(self) -> FaultSelection:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
-        candidates = [self._best, *self._measured]
+        candidates = [self._smallest, *self._measured]
         for candidate in candidates:
             if self._is_reliable(candidate):
                 return candidate
-        chosen = max(candidates, key=lambda each: self._rate(each).failed)
-        # No candidate is reliable, so any repetitions that shortening has removed from the chosen one are put back.
-        with_other_repeats = [each for each in self._accepted if replace(each, repeats=chosen.repeats) == chosen]
-        return max([chosen, *with_other_repeats], key=lambda each: each.repeats)
+        return self._with_repeats_restored(max(candidates, key=lambda candidate: self._rate(candidate).failed))
+
+    def _with_repeats_restored(self, candidate: FaultSelection) -> FaultSelection:
+        """Puts back any repetitions that shortening has removed from a candidate."""
+        for earlier in self._accepted:
+            differs_only_in_repeats = replace(earlier, repeats=candidate.repeats) == candidate
+            if differs_only_in_repeats and earlier.repeats > candidate.repeats:
+                candidate = earlier
+        return candidate
 
     def _is_reliable(self, candidate: FaultSelection) -> bool:
         return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
@@ -282,11 +312,6 @@ class RealShrinker:
         inconclusive = len(not_reproduced) - len(_conclusive(not_reproduced))
         return Rate(failed=len(trials) - len(not_reproduced), runs=len(trials), inconclusive=inconclusive)
 
-    @property
-    def _best(self) -> FaultSelection:
-        """The smallest candidate that has failed. If it proves unreliable, `_final_choice` may be another."""
-        return self._accepted[-1]
-
     def _schedule(self, candidate: FaultSelection) -> Schedule:
         return schedule_of(candidate, self.recording)
 
@@ -294,21 +319,20 @@ class RealShrinker:
         self._accepted.append(candidate)
         self.progress.status = lambda: [*self.runner.status(), f"smallest so far: {self._schedule(candidate)}"]
 
-    def _accept_first_failure(self, candidates: Sequence[FaultSelection], *, reserved_measurements: int = 0) -> bool:
-        """Accepts a candidate from the first batch with a failure, and returns whether there was one."""
+    def _accept_first_failure(
+        self, candidates: Sequence[FaultSelection], *, reserved_measurements: int = 0
+    ) -> FaultSelection | None:
+        """Accepts and returns the simplest failing candidate of the first batch that has one."""
         for batch in self._run(candidates, reserved_measurements):
-            failing = [each for each in batch if each.trial.reproductions]
-            if failing:
-                # Fewer episodes are better, and then a trial without other failures, which would blur the result.
-                best = min(failing, key=lambda each: (len(each.candidate.episodes), bool(each.trial.other_failures)))
-                self._accept(best.candidate)
-                return True
-        return False
+            if failing := [result for result in batch if result.trial.reproductions]:
+                self._accept(min(failing, key=_Result.complexity).candidate)
+                return self._smallest
+        return None
 
     def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserved_measurements: int) -> bool:
         failures = 0
         for batch in self._run([candidate] * CONFIRMATIONS, reserved_measurements):
-            if not all(each.trial.reproductions for each in batch):
+            if not all(result.trial.reproductions for result in batch):
                 return False
             failures += len(batch)
         if failures < CONFIRMATIONS:  # some trials did not run
@@ -319,39 +343,48 @@ class RealShrinker:
     def _run(self, candidates: Sequence[FaultSelection], reserved_measurements: int = 0) -> Iterator[list[_Result]]:
         """Runs one trial of each candidate, as many at once as there are jobs, for as long as the caller iterates.
 
-        A candidate is skipped if its trial would not leave time for `reserved_measurements` of the best one."""
+        A candidate is skipped if its trial would not leave time for `reserved_measurements` of the smallest one."""
         while candidates:
             if self.progress.interrupted():
                 self._interrupted = True
             if self._interrupted or len(self.errors) >= MAX_CONSECUTIVE_ERRORS:
                 return
-            reserved_s = reserved_measurements * self._measurement_s(self._best) if reserved_measurements else 0.0
-            fitting = [each for each in candidates if self._has_time(self._trial_duration_s(each) + reserved_s)]
+            reserved_s = reserved_measurements * self._measurement_s(self._smallest) if reserved_measurements else 0.0
+            fitting = [
+                candidate
+                for candidate in candidates
+                if self._check_time(self._trial_duration_s(candidate) + reserved_s)
+            ]
             batch, candidates = fitting[: self.runner.jobs], fitting[self.runner.jobs :]
             yield self._run_batch(batch)
 
     def _run_batch(self, candidates: Sequence[FaultSelection]) -> list[_Result]:
         """Returns the results of the trials that could run, in the order of their candidates."""
-        began_s, earlier_trials = self.progress.now_s(), len(self.trials)
-        by_number = dict(enumerate(candidates, start=earlier_trials + 1))
-        runs = [self._run_of(number, self._schedule(candidate)) for number, candidate in by_number.items()]
+        began_s = self.progress.now_s()
+        pending = dict(enumerate(candidates, start=len(self.trials) + 1))  # by the number of the trial
+        runs = [self._run_of(number, self._schedule(candidate)) for number, candidate in pending.items()]
         results = []
         for run, outcome in self.runner.run(runs, self.progress.refresh):
-            candidate, path = by_number[run.number], self._path_of(run.number)
-            schedule = self._schedule(candidate)
-            trial = FinishedTrial(run.number, schedule, path, outcome, self.target.reproductions(outcome))
-            self.trials.append(trial)
-            self.progress.echo(str(trial))
-            if outcome.error is not None:
-                self.errors.append(outcome.error)
-                continue
-            self.errors.clear()
-            self._trials_of[candidate].append(trial)
-            self.overheads_s.append(max(0.0, self.progress.now_s() - began_s - schedule.time_limit_s))
-            results.append(_Result(candidate, trial))
-        if len(self.trials) < earlier_trials + len(runs):  # a run that is stopped has no outcome
+            candidate = pending.pop(run.number)
+            trial = self._record_trial(run.number, candidate, outcome)
+            if outcome.error is None:
+                self.overheads_s.append(max(0.0, self.progress.now_s() - began_s - trial.schedule.time_limit_s))
+                results.append(_Result(candidate, trial))
+        if pending:  # a run that is stopped has no outcome
             self._interrupted = True
         return sorted(results, key=lambda result: result.trial.number)
+
+    def _record_trial(self, number: int, candidate: FaultSelection, outcome: Outcome) -> FinishedTrial:
+        reproductions = self.target.reproductions(outcome)
+        trial = FinishedTrial(number, self._schedule(candidate), self._path_of(number), outcome, reproductions)
+        self.trials.append(trial)
+        self.progress.echo(str(trial))
+        if outcome.error is None:
+            self.errors.clear()
+            self._trials_of[candidate].append(trial)
+        else:
+            self.errors.append(outcome.error)
+        return trial
 
     def _run_of(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
@@ -368,7 +401,7 @@ class RealShrinker:
     def _trial_duration_s(self, candidate: FaultSelection) -> float:
         return self._schedule(candidate).time_limit_s + fmean(self.overheads_s or [0.0])
 
-    def _has_time(self, seconds: float) -> bool:
+    def _check_time(self, seconds: float) -> bool:
         """Returns whether something of this length fits. If it does not, the result gets a caveat."""
         fits = seconds <= self.progress.time_left_s()
         if not fits:

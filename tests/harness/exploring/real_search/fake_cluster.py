@@ -4,16 +4,9 @@ from collections import Counter, defaultdict
 
 from raftstorm.checkers.crash_points import read_crash_point
 from raftstorm.checkers.verdict import Verdict
-from raftstorm.harness.exploring.real_search.avoidance import labels_of
-from raftstorm.harness.exploring.real_search.reach import (
-    CATCH_UP,
-    ELECTION,
-    START_UP,
-    STEADY,
-    Played,
-    Reach,
-    awaited_by,
-)
+from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of
+from raftstorm.harness.exploring.real_search.reach import Played, Reach, awaited_by
+from raftstorm.harness.exploring.real_search.situations import CATCH_UP, ELECTION, START_UP, STEADY
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.nemesis.commands import Begin, Load
 
@@ -101,7 +94,7 @@ class FakeRun:
             followers=self.followers,
             failovers_s=(0.5,) * self.elections,
             episodes=tuple(
-                Played(e.family, name, seconds, True, e.choices, labels_of(e, to_blame=True))
+                Played(e.family, name, seconds, True, e.choices, blamed_labels_of(e))
                 for e, name, seconds in played
                 if e
             ),

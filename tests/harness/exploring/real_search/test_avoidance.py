@@ -2,21 +2,17 @@
 
 import pytest
 
-from raftstorm.harness.exploring.real_search.avoidance import labels_of, what_to_avoid
-from raftstorm.harness.exploring.real_search.episodes import (
-    ISOLATE_LEADER,
-    PAUSE_LEADER,
-    exact,
-    isolate,
-    strike,
-    trigger,
-)
+from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of, labels_of, what_to_avoid
+from raftstorm.harness.exploring.real_search.episodes import PAUSE_LEADER
+from raftstorm.harness.exploring.real_search.run_context import ISOLATE_LEADER, exact, isolate, strike, trigger
 from raftstorm.harness.exploring.real_search.schedule import Episode
 
 
 def at(point, action, **keys):
-    aim = (f"{action} at {point}", f"anything at {point}")
-    return Episode("", f"{action} {point} {keys}", [trigger(strike("disk", action, **keys))], aim=aim)
+    strike_labels = (f"{action} at {point}", f"anything at {point}")
+    return Episode(
+        "", f"{action} {point} {keys}", [trigger(strike("disk", action, **keys))], strike_labels=strike_labels
+    )
 
 
 def row(name, *faults):
@@ -60,8 +56,8 @@ def test_a_workload_is_avoided_if_it_alone_shows_a_failure_with_several_triggers
 def test_a_disk_error_is_not_blamed_on_the_kill_that_shows_its_damage():
     def error_at(point, action):
         steps = trigger(strike("disk", action), strike("applied", "kill"))
-        return Episode("", point, [steps], aim=(f"{action} at {point}", f"anything at {point}"))
+        return Episode("", point, [steps], strike_labels=(f"{action} at {point}", f"anything at {point}"))
 
     episodes = [error_at("vote", "eio"), error_at("wal", "enospc"), error_at("snap", "eio")]
-    assert what_to_avoid([labels_of(each, to_blame=True) for each in episodes], [""], ["set"]) == ["I/O faults"]
+    assert what_to_avoid([blamed_labels_of(each) for each in episodes], [""], ["set"]) == ["I/O faults"]
     assert {"I/O faults", "kill faults"} <= {*labels_of(episodes[0])}

@@ -14,11 +14,13 @@ import pytest
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
-from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, compositions
-from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE, Background, RunContext, single_fault
+from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, TriggeredStrike, compositions
+from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE
 from raftstorm.harness.exploring.real_search.items import list_moments, listed_events
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY, Played, Reach
+from raftstorm.harness.exploring.real_search.reach import Played, Reach
+from raftstorm.harness.exploring.real_search.run_context import Background, RunContext, single_fault
 from raftstorm.harness.exploring.real_search.schedule import Fault, compile_episodes
+from raftstorm.harness.exploring.real_search.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, item_rows
@@ -174,7 +176,9 @@ def test_a_line_is_awaited_only_where_it_is_likely_to_come(counts, situations):
 
 def test_a_line_about_an_absent_peer_is_awaited_on_any_node_while_a_replica_is_behind():
     found = compositions(context_of(), moments_of({"log sending a snapshot": {OUTAGE: 9}}))
-    assert {each.choices[0] for each in found if each.moment} == {"a node while a replica is behind"}
+    assert {each.choices[0] for each in found if isinstance(each, TriggeredStrike)} == {
+        "a node while a replica is behind"
+    }
 
 
 def test_a_rare_line_comes_before_a_routine_one_unless_it_has_never_recurred():
@@ -454,7 +458,10 @@ def test_errors_come_first_at_the_usual_write_and_crashes_at_the_rare_call():
     moments = moments_of(
         {"disk write wal": {STEADY: 90}, "disk write meta": {STEADY: 5}, "disk rename db": {STEADY: 99}}
     )
-    ordered = sorted((each for each in compositions(context, moments) if each.moment), key=lambda each: each.priority)
+    ordered = sorted(
+        (each for each in compositions(context, moments) if isinstance(each, TriggeredStrike)),
+        key=lambda each: each.priority,
+    )
 
     def points(action):
         return [

@@ -6,9 +6,10 @@ import pytest
 
 from raftstorm.checkers.crash_points import REMOVED
 from raftstorm.harness.execution.crash_points import Occurrences
-from raftstorm.harness.exploring.real_search import reach as real_reach
-from raftstorm.harness.exploring.real_search.reach import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY, measure
+from raftstorm.harness.exploring.real_search import situations
+from raftstorm.harness.exploring.real_search.reach import measure
 from raftstorm.harness.exploring.real_search.schedule import Episode
+from raftstorm.harness.exploring.real_search.situations import CATCH_UP, ELECTION, OUTAGE, START_UP, STEADY
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.results.storage.store import create
 from raftstorm.results.storage.stored_verdict import Failover
@@ -158,7 +159,7 @@ def test_a_crash_point_counts_after_the_first_sync_unless_it_is_routine_or_its_f
         Occurrences("n1", "sync snap", 3, (1, 3 * NS, 11 * NS)),
         Occurrences("n1", f"sync {REMOVED}", 1, (3 * NS,)),
     ]
-    monkeypatch.setattr(real_reach, "read_crash_points", lambda _: seen)
+    monkeypatch.setattr(situations, "read_crash_points", lambda _: seen)
     events = measured(tmp_path, [fault("compact")]).events
     assert events == {"disk sync wal": {STEADY: 2}, "disk sync snap": {"compact": 1}}
 

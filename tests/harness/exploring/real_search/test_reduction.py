@@ -91,9 +91,9 @@ class Search(Reducer):
                 self.scripts[trial.number] = trial.script
             yield trial, outcome
 
-    def _adopt(self, trial, number):
+    def _store_as_run(self, trial, number):
         self.scripts[number] = trial.schedule.script
-        return msgspec.structs.replace(super()._adopt(trial, number), reach=None)
+        return msgspec.structs.replace(super()._store_as_run(trial, number), reach=None)
 
     def with_failures(self, outcome, trial):
         findings = {}

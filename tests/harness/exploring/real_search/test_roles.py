@@ -9,12 +9,14 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.client import parameter
-from raftstorm.harness.exploring.real_search.compositions import compositions
+from raftstorm.harness.exploring.real_search.compositions import TriggeredStrike, compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
-from raftstorm.harness.exploring.real_search.episodes import LAG, RunContext, applicable_rows
+from raftstorm.harness.exploring.real_search.episodes import LAG, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.planner import Planner
-from raftstorm.harness.exploring.real_search.reach import START_UP, STEADY, Played, Reach
+from raftstorm.harness.exploring.real_search.reach import Played, Reach
+from raftstorm.harness.exploring.real_search.run_context import RunContext
+from raftstorm.harness.exploring.real_search.situations import START_UP, STEADY
 from raftstorm.harness.exploring.real_search.space import _safe_settings, read_space
 from raftstorm.harness.exploring.real_search.summary import service_coverage
 from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing
@@ -57,7 +59,10 @@ def strikes(context):
         event_roles={event: (role,) for event, (role, _) in EVENTS.items()},
     )
     found = compositions(context, list_moments([Observed(frozenset(), reach)], frozenset()))
-    ordered = sorted((each for each in found if each.moment and each.victim == "node"), key=lambda each: each.priority)
+    ordered = sorted(
+        (each for each in found if isinstance(each, TriggeredStrike) and each.victim == "node"),
+        key=lambda each: each.priority,
+    )
     return [episode for each in ordered if context.allows(episode := each.episode(context))]
 
 

@@ -10,9 +10,9 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.real_search import space as real_space
 from raftstorm.harness.exploring.real_search import strategy
-from raftstorm.harness.exploring.real_search.episodes import exact, strike, trigger
 from raftstorm.harness.exploring.real_search.log_events import log_event
 from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.run_context import exact, strike, trigger
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy

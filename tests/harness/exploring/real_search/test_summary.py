@@ -6,7 +6,8 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.real_search import summary
-from raftstorm.harness.exploring.real_search.reach import ELECTION, STEADY, Played, Reach
+from raftstorm.harness.exploring.real_search.reach import Played, Reach
+from raftstorm.harness.exploring.real_search.situations import ELECTION, STEADY
 from raftstorm.harness.exploring.real_search.summary import FamilyTotal, add_up, describe_run, item_rows
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from tests.harness.exploring.real_search.test_roles import context_of

@@ -13,7 +13,8 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     with_ample_time,
 )
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
-from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
+from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
+from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, ScriptedFault

@@ -22,7 +22,8 @@ from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.exploring.real_shrink import candidate
-from raftstorm.harness.exploring.real_shrink.recording import _with_tiers, is_same_failure
+from raftstorm.harness.exploring.real_shrink.recorded_faults import _with_tiers
+from raftstorm.harness.exploring.real_shrink.recording import is_same_failure
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.checking.recorded_system import record_system

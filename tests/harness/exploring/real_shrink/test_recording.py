@@ -8,9 +8,10 @@ import pytest
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.harness.exploring.real_shrink import recording
+from raftstorm.harness.exploring.real_shrink import recorded_faults, recording
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
-from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
+from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
+from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.client import Invocation
@@ -121,7 +122,7 @@ def test_a_blamed_action_stands_for_its_trigger():
 
 def test_the_roles_under_the_last_leader_hold_while_there_is_none():
     polls = [{"time": time, "node": "n1", "role": role} for time, role in ((5, "leader"), (8, "follower"))]
-    roles = recording._last_known(lambda time: {"n1": "leader"} if 5 <= time < 8 else {}, polls)
+    roles = recorded_faults._last_known(lambda time: {"n1": "leader"} if 5 <= time < 8 else {}, polls)
     assert [roles(time) for time in (1, 6, 9)] == [{}, {"n1": "leader"}, {"n1": "leader"}]
 
 
@@ -142,7 +143,7 @@ def test_an_anomaly_dates_from_the_completion_of_its_operations_or_from_a_server
 )
 def test_a_cluster_of_one_role_has_no_tiers(roles, tiers):
     topology = [SimpleNamespace(name=f"n{number}", role=role) for number, role in enumerate(roles.split())]
-    assert recording._tiers(SimpleNamespace(topology=topology)) == tiers
+    assert recorded_faults._tiers(SimpleNamespace(topology=topology)) == tiers
 
 
 @pytest.mark.parametrize(
@@ -154,4 +155,6 @@ def test_a_cluster_of_one_role_has_no_tiers(roles, tiers):
     ],
 )
 def test_a_role_replaces_its_nodes_only_where_they_are_targets(exact, collapsed):
-    assert recording._with_tiers(ScriptedFault(1, 2, "any", exact=exact), {"etcd": ["e1", "e2"]}).exact == collapsed
+    assert (
+        recorded_faults._with_tiers(ScriptedFault(1, 2, "any", exact=exact), {"etcd": ["e1", "e2"]}).exact == collapsed
+    )

@@ -19,7 +19,8 @@ from raftstorm.harness.exploring.bugs import DELETED_VALUE
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import FaultSelection, Schedule, TimelineCandidates, schedule_of
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
-from raftstorm.harness.exploring.real_shrink.recording import RecordedFault, Recording
+from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
+from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without, settings_of
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target

@@ -1,0 +1,192 @@
+"""Chooses the options of a run on real nodes, other than its faults (swarm testing: Groce and others, 2012).
+
+Server settings and the load are drawn at random, or cycle with the run's `number`. A run has few workloads, so that
+each gets enough of the load, and the least used workloads are next.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
+from random import Random
+from typing import Any, Final, TypeVar
+
+from raftstorm.checkers.fault_effects import CRASHES
+from raftstorm.harness import plugins
+from raftstorm.harness.exploring.real_search.avoidance import workload_label
+from raftstorm.harness.exploring.real_search.run_context import LIGHT_RATE, TRICKLE_RATE, Background, RunContext
+from raftstorm.harness.exploring.real_search.schedule import Episode
+from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
+from raftstorm.harness.exploring.real_search.timing import Timing
+from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.run.config.load_shapes import BURSTS, DELETES, REREADS, supported_load_shapes
+from raftstorm.harness.run.driver.coordinator import LEADER_AFTER_HEAL_S
+
+T = TypeVar("T")
+
+LOAD: Final[Mapping[str, Sequence[Any]]] = {
+    "concurrency": ("3n", "4n"),
+    "rate": (300.0, 300.0, 400.0),
+    "keys": (2, 2, 5, 10),
+}
+MIN_RATE: Final = 60.0
+# Successive runs take their values from these cycles, whose lengths have no common factor.
+NODES: Final = (3, 3, 3, 3, 3, 3, 5)
+SYNC_DELAYS_S: Final = (0.005, 0.005, 0.01, 0.0, 0.005)
+"""Slow syncs widen the time between a commit and its application."""
+OPS_PER_KEY: Final = (100, 30, 300, 30)
+"""Short-lived keys are checked more strictly: each indeterminate write to a key leaves more values possible for it."""
+TIMEOUT_FACTORS: Final = (3, 1, 3)
+"""A short timeout frees the clients of an absent node. A long one lets them see how it responds on its return."""
+CHANGED_SHARES: Final = (1, 1, 1, 1, 1, 0.5, 1, 1, 1, 0.5, 1, 1, 0)
+"""A run changes this share of the parameters. A small threshold can hide a bug too: a snapshot from the leader repairs
+a replica that has diverged."""
+BACKGROUNDS: Final = (
+    Background(),
+    Background(LIGHT_RATE),
+    Background(),
+    Background(TRICKLE_RATE),
+    Background(LIGHT_RATE, has_latency=True),
+    Background(LIGHT_RATE, is_idle=True),
+    Background(LIGHT_RATE),
+    Background(TRICKLE_RATE, has_latency=True),
+    Background(LIGHT_RATE),
+    Background(TRICKLE_RATE),
+    Background(LIGHT_RATE, is_idle=True, has_latency=True),
+)
+USUAL_SHAPES: Final = (REREADS, DELETES)
+"""These load shapes only add operations, so they hide nothing. A run has at most one extra shape."""
+NO_EXTRA_SHAPE: Final = "no extra shape"
+WORKLOADS_PER_RUN: Final = 3
+QUICK_FAILOVER_S: Final = 2.0
+"""A system that fails over this fast is restarted at the end of every run, and a slower one less often. That shows what
+its nodes have stored, and another of them may lead."""
+BUSY_LATENCY_S: Final = 0.2
+"""With slower writes than this, the machine may be too busy for more nodes and clients."""
+MIN_TIMEOUT_S: Final = 0.3
+CHECK_TIMEOUT_S: Final = 10.0
+
+
+def _in_turn(values: Sequence[T], number: int) -> T:
+    return values[number % len(values)]
+
+
+def choose_server_settings(space: SearchSpace, number: int, rng: Random) -> list[str]:
+    """Returns the run's NAME=VALUE parameters: the first safe value of each, or random values of some."""
+    share = _in_turn(CHANGED_SHARES, number)
+    if share == 1:
+        return [safe[0] for safe in space.settings.values()]
+    return [rng.choice(safe) for safe in space.settings.values() if rng.random() < share]
+
+
+def choose_load(space: SearchSpace, number: int, timing: Timing, rng: Random) -> dict[str, Any]:
+    choices = {name: rng.choice(values) for name, values in LOAD.items()}
+    # Requests beyond what the cluster serves only keep the harness from injecting its faults on time.
+    useful_rate = min(choices["rate"], 2 * timing.served_per_s)
+    choices["rate"] = max(MIN_RATE, round(useful_rate, -1))
+    if space.keeps_data_elsewhere and space.plan.experiment.read_mode == "eventual":
+        choices["rate"] = MIN_RATE  # a front end accepts far more than its workers can do
+
+    is_busy = timing.latency_s > BUSY_LATENCY_S
+    if is_busy:
+        choices["concurrency"] = "2n"
+    if space.resizable:
+        choices["nodes"] = min(NODES) if is_busy else _in_turn(NODES, number)
+    if space.has_faulty_disks:
+        choices["sync-delay"] = 0.0 if is_busy else _in_turn(SYNC_DELAYS_S, number)
+    return choices
+
+
+def choose_limits(space: SearchSpace, number: int, timing: Timing, rng: Random) -> dict[str, Any]:
+    may_crash = any(effects_of_kind(kind) & CRASHES for kind in space.kinds.values())
+    return {
+        "call-timeout": _call_timeout_s(timing, _in_turn(TIMEOUT_FACTORS, number)),
+        "ops-per-key": _in_turn(OPS_PER_KEY, number),
+        "final-restart": may_crash and rng.random() < QUICK_FAILOVER_S / timing.failover_s,
+        "longest-recovery": max(LEADER_AFTER_HEAL_S, traits(space.plan.system).startup_timeout_s),
+        "judge-time-limit": CHECK_TIMEOUT_S,
+    }
+
+
+def _call_timeout_s(timing: Timing, factor: int) -> float:
+    base_s = max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
+    return round(factor * base_s, 2)
+
+
+def choose_background(context: RunContext, number: int, full_rate: float | None) -> Background:
+    """Returns the load and the latency for all episodes of a run. `full_rate` is None if the user has set the rate."""
+    background = _in_turn(BACKGROUNDS, number)
+    slow_links = Episode(family="", name="", steps=[context.latency])
+    if context.is_application or not context.allows(slow_links):
+        background = background._replace(has_latency=False)
+    if full_rate is None:
+        return Background(has_latency=background.has_latency)
+    return background._replace(full_rate=full_rate)
+
+
+def background_options(context: RunContext) -> dict[str, Any]:
+    """Returns the options that a run's background overrides."""
+    options = {}
+    if context.background.is_limited:
+        options["rate"] = context.background.rate
+    if context.background.has_latency:  # a client that gives up early does not see what becomes of its request
+        options["call-timeout"] = _call_timeout_s(context.timing, max(TIMEOUT_FACTORS))
+    return options
+
+
+class Usage:
+    """How much each workload and load shape has run, above all with the `families` of the next run's episodes."""
+
+    def __init__(self, families: set[str]) -> None:
+        self._families = families
+        self.scores: Counter[str] = Counter()
+        self.covered_families: defaultdict[str, set[str]] = defaultdict(set)
+
+    def add_run(self, choices: Mapping[str, Any], families: set[str]) -> None:
+        common_families = self._families & families
+        shapes = _extra_shapes(choices.get("load-shape", ())) or [NO_EXTRA_SHAPE]
+        for name in (*choices.get("workload", ()), *shapes):
+            self.scores[name] += 1 + len(common_families)
+            self.covered_families[name] |= common_families
+
+
+def _extra_shapes(shapes: Iterable[str]) -> list[str]:
+    return [shape for shape in shapes if shape not in USUAL_SHAPES]
+
+
+def choose_load_shapes(context: RunContext, usage: Usage) -> list[str]:
+    """Returns the usual shapes, and the extra shape that has run with the fewest of this run's families."""
+    supported = supported_load_shapes(context.space.plan.system)
+    if context.background.is_limited or context.background.is_idle:  # such a background sets the rate itself
+        supported.remove(BURSTS)
+    extras = [NO_EXTRA_SHAPE, *_extra_shapes(supported)]
+    extra = min(extras, key=lambda shape: (len(usage.covered_families[shape]), usage.scores[shape]))
+    return [shape for shape in supported if shape in USUAL_SHAPES or shape == extra]
+
+
+def choose_workloads(context: RunContext, usage: Usage) -> list[str]:
+    """Returns the least used workloads, from different groups of similar workloads if possible."""
+    space = context.space
+    pool = [name for name in space.workloads if workload_label(name) not in context.avoided] or space.workloads
+    shuffled = context.rng.sample(pool, len(pool))
+    groups = _group_by_operations(sorted(shuffled, key=lambda name: usage.scores[name]))
+    groups.sort(key=lambda group: sum(usage.scores[name] for name in group))
+    names = [group[0] for group in groups]
+    for group in groups:
+        names += group[1:]
+
+    default = space.plan.experiment.workload[0]
+    is_first_run = not usage.scores
+    if is_first_run and default in names:  # a calibration needs the independent writes of the default workload
+        names.remove(default)
+        names.insert(0, default)
+    return names[:WORKLOADS_PER_RUN]
+
+
+def _group_by_operations(workloads: Iterable[str]) -> list[list[str]]:
+    """Groups the workloads that need the same operations. A workload that declares none is in a group of its own."""
+    groups: dict[object, list[str]] = {}
+    for name in workloads:
+        operations = tuple(getattr(plugins.load("workload", name), "needs", ()))
+        groups.setdefault(operations or name, []).append(name)
+    return list(groups.values())
