@@ -4,13 +4,15 @@ bugs.py groups the failures into bugs. This module turns each bug into a `BugEnt
 its symptoms, its schedule, the runs that reproduce it, and the `--expected` patterns that pass over it. The terminal,
 the search's page, `--json`, a night's summary and `serve` all format these entries, so they cannot disagree.
 
-A schedule's *recipe* says in words what it does, as in "isolate the leader, 40 times". bugs.py defines the other terms.
+A *symptom* is what went wrong, such as a lost write. The *class* of a trigger is the sort of fault that a bug needs,
+such as a power failure. A *reduction* is an attempt to find a short schedule that reproduces a bug, and the schedule's
+*recipe* says in words what it does, as in "isolate the leader, 40 times".
 """
 
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Container, Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -57,7 +59,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The number of runs in the whole search."""
     schedule: ShortSchedule | None
     trials: int
-    """The number of trials in those of its reductions that found no schedule."""
+    """The number of trials that were spent in vain on finding a schedule."""
     patterns: list[str]
     """The `--expected` patterns that cover the bug."""
     also_covers: list[int]
@@ -78,7 +80,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def also_as(self) -> str:
         """Names the symptoms other than the first, if there are any."""
-        without_class = [replace(each, trigger="") for each in self.group.symptoms]  # the heading already has the class
+        without_class = [replace(symptom, trigger="") for symptom in self.group.symptoms]  # the heading has the class
         titles = dict.fromkeys(map(failure_title, without_class))
         others = list(titles)[1:]
         return f"also as {', '.join(others)}" if others else ""
@@ -123,7 +125,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         return store.kept_run(self.reduced_run) or store.kept_run(self.found_in)
 
     def command(self, store: SearchStore) -> str | None:
-        return _command(path) if (path := self.path(store)) else None
+        path = self.path(store)
+        return _command(path) if path else None
 
     def alternatives(self, store: SearchStore) -> dict[str, str]:
         """Returns the command for each further schedule whose run still exists."""
@@ -147,7 +150,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             yield f"   or {recipe}: {command}"
 
     def to_json(self, store: SearchStore) -> dict[str, Any]:
-        path, reduced_run = self.path(store), store.kept_run(self.reduced_run)
+        path = self.path(store)
+        reduced_run = store.kept_run(self.reduced_run)
         return {
             "number": self.number,
             "id": self.group.primary.id,
@@ -156,13 +160,13 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "symptoms": self.symptoms,
             "class": self.group.primary.trigger or None,
             "trigger": self.trigger,
-            "rate": self.schedule and {"failed": self.schedule.failed, "runs": self.schedule.runs},
+            "rate": {"failed": self.schedule.failed, "runs": self.schedule.runs} if self.schedule else None,
             "seeds": self.seeds,
             "cause": self.cause or None,
             "possibly_same_as": self.possibly_same_as,
             "patterns": self.patterns,
             "also_covers": self.also_covers,
-            "run": path and str(path),
+            "run": str(path) if path else None,
             "schedule": _file_in(reduced_run, SCHEDULE),
             "experiment": _file_in(reduced_run, REPRODUCER),
             "command": self.command(store),
@@ -207,8 +211,9 @@ def bug_entries(
         stored = msgspec.json.decode((store.folder / FILE).read_bytes(), type=_StoredList)
         if stored.journal_lengths == journal_lengths and all(entry.evidence for entry in stored.bugs):
             return stored.bugs
-    seen = [bug for bug in list_bugs(outcomes, reductions) if _was_seen(bug)]
-    bugs = dict(enumerate(seen, start=1))
+
+    bugs_of_this_search = filter(_was_seen, list_bugs(outcomes, reductions))
+    bugs = dict(enumerate(bugs_of_this_search, start=1))
     entries = [_create_entry(number, bugs, store, reductions, runs) for number in bugs]
     if save:
         with suppress(StoreError):  # the list can be made again from the journals
@@ -218,7 +223,7 @@ def bug_entries(
 
 def _was_seen(bug: Bug) -> bool:
     """Returns False for a bug that was only carried over from an earlier search."""
-    return bool(bug.occurrences) or any(each.source != CARRIED_OVER for each in bug.reductions)
+    return bool(bug.occurrences) or any(reduction.source != CARRIED_OVER for reduction in bug.reductions)
 
 
 def _create_entry(
@@ -227,13 +232,11 @@ def _create_entry(
     """Returns the entry for `bugs[number]`. It may refer to the other bugs by their numbers."""
     bug = bugs[number]
     others = {other_number: other for other_number, other in bugs.items() if other_number != number}
-    # Runs with the symptom that names the bug are the best examples, so they come first.
-    occurrences = sorted(bug.occurrences, key=lambda each: not each.failure.has_name_of(bug.failure))
-    run_names = [store.run_name(each.outcome) for each in occurrences]
-    found_in = next((name for name in run_names if store.kept_run(name)), "")
+    occurrences = _main_symptom_first(bug)
+    found_in = _first_kept_run(occurrences, store)
     reduced_run = bug.reductions[0].run if bug.reductions else ""
     main_evidence = _main_evidence(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
-    symptom_ids = [symptom.id for each in occurrences for symptom in each.group.symptoms]
+    symptom_ids = [symptom.id for occurrence in occurrences for symptom in occurrence.group.symptoms]
     patterns = _patterns(bug)
     return BugEntry(
         number=number,
@@ -248,25 +251,49 @@ def _create_entry(
         possibly_same_as=None if bug.schedule else _first_whose_schedule_shows(bug.failure, others),
         found_in=found_in,
         reduced_run=reduced_run,
-        other_schedules={each.schedule.recipe: each.run for each in bug.reductions[1:] if each.schedule},
+        other_schedules={further.schedule.recipe: further.run for further in bug.reductions[1:] if further.schedule},
     )
+
+
+def _main_symptom_first(bug: Bug) -> list[Occurrence]:
+    """Returns a bug's occurrences. The best examples come first: those with the symptom that names the bug."""
+    return sorted(bug.occurrences, key=lambda occurrence: occurrence.failure.has_name_of(bug.failure), reverse=True)
+
+
+def _first_kept_run(occurrences: Sequence[Occurrence], store: SearchStore) -> str:
+    run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
+    return next((name for name in run_names if store.kept_run(name)), "")
 
 
 def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
     """Returns the failure that names a bug, with a text and if possible a cause.
 
-    The journal has no causes, so the verdicts of the stored `runs` are preferred to it."""
-    in_journal = [each.group.evidence[0] for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
-    fallback = in_journal[0] if in_journal else ObservedFailure(replace(bug.failure, trigger=""), "")
-    group_keys = {fallback.failure.group_key}
+    The journal has no causes, so the same failure in the verdict of one of the stored `runs` is preferred."""
+    in_journal = _evidence_in_journal(bug)
+    group_keys = {in_journal.failure.group_key}
     if bug.schedule:
         group_keys.add(bug.schedule.failure.group_key)
-    stored = [each for run in runs if run for each in _failures_of(run)]
-    # A failure that is read from a verdict names a system, and those in the journal do not.
-    in_verdicts = [each for each in stored if replace(each.failure, system="").group_key in group_keys]
-    with_cause = [each for each in in_verdicts if each.cause]
-    best = [*with_cause, *in_verdicts, fallback][0]
-    return replace(best, failure=replace(bug.failure, system=""))
+    evidence = _evidence_in_verdicts(group_keys, runs) or in_journal
+    return replace(evidence, failure=replace(bug.failure, system=""))
+
+
+def _evidence_in_journal(bug: Bug) -> ObservedFailure:
+    for occurrence in bug.occurrences:
+        if occurrence.failure.has_name_of(bug.failure):
+            return occurrence.group.evidence[0]
+    return ObservedFailure(replace(bug.failure, trigger=""), text="")
+
+
+def _evidence_in_verdicts(group_keys: Container[object], runs: Sequence[Path | None]) -> ObservedFailure | None:
+    """Returns the first failure with one of these keys that has a cause, or else the first that has none."""
+    without_cause = []
+    for run in filter(None, runs):
+        for evidence in _failures_of(run):
+            if replace(evidence.failure, system="").group_key in group_keys:  # the journal's keys name no system
+                if evidence.cause:
+                    return evidence
+                without_cause.append(evidence)
+    return without_cause[0] if without_cause else None
 
 
 def _failures_of(run: Path) -> list[ObservedFailure]:
@@ -297,18 +324,19 @@ def _first_whose_schedule_shows(failure: Failure, bugs: Mapping[int, Bug]) -> in
 def _patterns(bug: Bug) -> list[str]:
     """Returns the narrowest patterns that cover a bug's schedule and every occurrence."""
     failures = [bug.schedule.failure] if bug.schedule else []
-    failures += [each.group.primary for each in bug.occurrences]
+    failures += [occurrence.group.primary for occurrence in bug.occurrences]
     patterns = [narrowest_pattern(failure, _common_circumstance(bug, failure)) for failure in failures]
     return list(dict.fromkeys(patterns))
 
 
 def _common_circumstance(bug: Bug, failure: Failure) -> str:
-    """Returns the narrowest circumstance that one of a bug's symptoms has always come after, or an empty string."""
+    """Returns what this symptom of a bug has always come after, such as "failover", or else an empty string."""
     if bug.failure.trigger == triggers.NO_FAULT:
         return ""  # a failure that needs no fault can also come after one
     if bug.failure.trigger == triggers.UNKNOWN:  # all that is known is that some fault came first
         return triggers.FAULT
-    circumstances = [set(each.after) for each in bug.occurrences if each.group.primary.has_name_of(failure)]
+    occurrences = [occurrence for occurrence in bug.occurrences if occurrence.group.primary.has_name_of(failure)]
+    circumstances = [set(occurrence.after) for occurrence in occurrences]
     if bug.schedule:
         circumstances.append(set(bug.schedule.circumstances))
     return triggers.narrowest(set.intersection(*circumstances))

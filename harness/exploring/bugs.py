@@ -5,7 +5,7 @@ came after: none, a network or process fault, a power failure or a disk fault. T
 *reduce* a failure is to find a short schedule that reproduces it (real_search/reduction.py). There are three rules:
 
 1. Failures with the same key are one bug.
-2. Two keys of one class are one bug if the reduced schedule of one produces the other in at least half of its runs.
+2. If the schedule for key A also produces key B, of the same class, in at least half of its runs, A and B are one bug.
    `ShortSchedule.produced` makes an exception for a schedule that seems to set off two bugs.
 3. Nothing else merges.
 
@@ -15,7 +15,6 @@ list. If a run had several kinds of fault, the class may be unknown. Only a redu
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -83,7 +82,7 @@ class Occurrence(NamedTuple):
     @property
     def failure(self) -> Failure:
         """The symptom under which it is listed: a deleted value if it has that one, and otherwise the primary one."""
-        return next((each for each in self.group.symptoms if each.kind == DELETED_VALUE), self.group.primary)
+        return next((symptom for symptom in self.group.symptoms if symptom.kind == DELETED_VALUE), self.group.primary)
 
     @property
     def key(self) -> Key:
@@ -110,7 +109,7 @@ def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> It
         findings = outcome.expected if expected else outcome.findings
         groups = outcome.expected_groups if expected else outcome.groups
         for group in groups:
-            finding = next(each for each in findings if each.failure == group.primary)
+            finding = next(finding for finding in findings if finding.failure == group.primary)
             for after in finding.after or [()]:  # a simulated failure has no circumstances
                 yield Occurrence(outcome, group, finding, after)
 
@@ -131,7 +130,8 @@ class Bug:
         """The symptom that names the bug, with the class of its trigger."""
         if self.schedule:
             return self.schedule.group.primary
-        return msgspec.structs.replace(self.occurrences[0].failure, trigger=min(self.keys).trigger)
+        key = min(self.keys)  # the only key, since keys are merged only by schedules
+        return msgspec.structs.replace(self.occurrences[0].failure, trigger=key.trigger)
 
     @property
     def outcomes(self) -> list[Outcome]:
@@ -147,13 +147,12 @@ def list_bugs(outcomes: Iterable[Outcome], reductions: Sequence[Reduction] = ())
     bugs = _reduced_bugs(reductions)
     for occurrence in occurrences_in(sorted(outcomes, key=lambda outcome: outcome.number)):
         key = _established_key(occurrence, reductions)
-        bug = next((each for each in bugs if key in each.keys), None)
+        bug = next((bug for bug in bugs if key in bug.keys), None)
         if bug is None:
             bugs.append(Bug({key}, [occurrence]))
         else:
             bug.occurrences.append(occurrence)
-    bugs.sort(key=lambda bug: min(bug.keys))  # the next sort is stable, so bugs that tie in it stay in this order
-    return sorted(bugs, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes)))
+    return sorted(bugs, key=lambda bug: (rank(bug.failure, bug.schedule), -len(bug.outcomes), min(bug.keys)))
 
 
 def _reduced_bugs(reductions: Sequence[Reduction]) -> list[Bug]:
@@ -202,10 +201,9 @@ def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) ->
 
 def was_tried(failure: Failure, reductions: Sequence[Reduction]) -> bool:
     """Returns True if a reduction was for this symptom or its schedule has shown it, in any class of trigger."""
-    return any(
-        each.failure.symptom == failure.symptom or (each.schedule and each.schedule.share_of(failure))
-        for each in reductions
-    )
+    if any(reduction.failure.symptom == failure.symptom for reduction in reductions):
+        return True
+    return any(reduction.schedule.share_of(failure) for reduction in reductions if reduction.schedule)
 
 
 class _Urgency(NamedTuple):
@@ -220,23 +218,30 @@ class _Urgency(NamedTuple):
 
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
     """Returns the failures that may still get a schedule, in the order in which to reduce them."""
-    attempts: dict[Key, set[EpisodeOfRun]] = defaultdict(set)  # the origins that have been reduced for each key
-    for occurrence in occurrences_in(outcomes):
-        if any(reduction.was_for(occurrence) for reduction in reductions):
-            attempts[occurrence.key].add(occurrence.origin)
-    reduced_origins = set().union(*attempts.values())
-    reductions_by_harm = Counter(harm_of(each.failure) for each in reductions)
+    attempts = [
+        occurrence
+        for occurrence in occurrences_in(outcomes)
+        if any(reduction.was_for(occurrence) for reduction in reductions)
+    ]
+    waiting = []
+    for bug in list_bugs(outcomes, reductions):
+        if bug.schedule is None:
+            waiting += [occurrence for occurrence in bug.occurrences if _deserves_attempt(occurrence, attempts)]
+    return sorted(waiting, key=lambda occurrence: _urgency(occurrence, reductions))
 
-    def is_eligible(occurrence: Occurrence) -> bool:
-        return occurrence.origin not in reduced_origins and len(attempts[occurrence.key]) < MAX_ATTEMPTS
 
-    def urgency(occurrence: Occurrence) -> _Urgency:
-        return _Urgency(
-            was_tried=was_tried(occurrence.failure, reductions),
-            reductions_of_same_harm=reductions_by_harm[harm_of(occurrence.failure)],
-            has_known_class=occurrence.key.trigger != triggers.UNKNOWN,
-        )
+def _deserves_attempt(occurrence: Occurrence, attempts: Sequence[Occurrence]) -> bool:
+    """An episode of a run is reduced only once, and at most MAX_ATTEMPTS episodes are reduced for one key."""
+    if any(attempt.origin == occurrence.origin for attempt in attempts):
+        return False
+    key = occurrence.key
+    return len({attempt.origin for attempt in attempts if attempt.key == key}) < MAX_ATTEMPTS
 
-    without_schedule = [bug for bug in list_bugs(outcomes, reductions) if bug.schedule is None]
-    waiting = [each for bug in without_schedule for each in bug.occurrences if is_eligible(each)]
-    return sorted(waiting, key=urgency)
+
+def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> _Urgency:
+    reduced_harms = [harm_of(reduction.failure) for reduction in reductions]
+    return _Urgency(
+        was_tried=was_tried(occurrence.failure, reductions),
+        reductions_of_same_harm=reduced_harms.count(harm_of(occurrence.failure)),
+        has_known_class=occurrence.key.trigger != triggers.UNKNOWN,
+    )

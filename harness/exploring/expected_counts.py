@@ -1,10 +1,12 @@
 """Counts what each `--expected` pattern covered during a search.
 
-A pattern *covers* the failures that it *matches*, and also those that may be their consequences.
+A pattern *matches* a failure that it describes. It *covers* that failure, and also any other failure of the same run
+that may be a consequence of it.
 """
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
@@ -60,26 +62,25 @@ def count_expected(patterns: Sequence[str], outcomes: Sequence[Outcome], system:
 
 def _covered_failures(outcomes: Sequence[Outcome], pattern: str, system: str) -> list[CoveredFailure]:
     """Returns the failures that a pattern has matched, and then their consequences."""
-    texts: dict[_FailureKey, list[str]] = {}  # one text for each run
+    runs: Counter[_FailureKey] = Counter()
+    first_text: dict[_FailureKey, str] = {}
     for outcome in outcomes:
-        text_in_run = {}  # a run counts once for each key
-        for finding in _covered_findings(outcome, pattern):
-            key = _FailureKey(finding.id, failure_title(finding.failure), _is_matched(finding, pattern, system))
-            text_in_run[key] = finding.text
-        for key, text in text_in_run.items():
-            texts.setdefault(key, []).append(text)
-    failures = [CoveredFailure(*key, runs=len(run_texts), text=run_texts[0]) for key, run_texts in texts.items()]
-    return sorted(failures, key=lambda failure: not failure.matched)
+        findings = {_key_of(finding, pattern, system): finding for finding in _covered_findings(outcome, pattern)}
+        for key, finding in findings.items():
+            runs[key] += 1
+            first_text.setdefault(key, finding.text)
+    failures = [CoveredFailure(key.id, key.title, key.matched, runs[key], first_text[key]) for key in runs]
+    return sorted(failures, key=lambda failure: failure.matched, reverse=True)
 
 
 def _covered_findings(outcome: Outcome, pattern: str) -> list[Finding]:
-    """Returns the first symptom of each failure that a pattern has covered in a run."""
-    # A group is one failure with all its symptoms. The groups are listed from the end of `outcome.expected`.
-    groups = dict.fromkeys(finding.group for finding in reversed(outcome.expected))
-    first_symptoms = [next(finding for finding in outcome.expected if finding.group == group) for group in groups]
-    return [finding for finding in first_symptoms if finding.expected == pattern]
+    """Returns the first symptom of each failure that a pattern has covered in a run, the last failure first."""
+    # The symptoms of one failure have the same `group`. Going backwards, each overwrites the later ones.
+    first_symptoms = {finding.group: finding for finding in reversed(outcome.expected)}
+    return [finding for finding in first_symptoms.values() if finding.expected == pattern]
 
 
-def _is_matched(finding: Finding, pattern: str, system: str) -> bool:
+def _key_of(finding: Finding, pattern: str, system: str) -> _FailureKey:
     after = {circumstance for circumstances in finding.after for circumstance in circumstances}
-    return bool(matching_pattern(replace(finding.failure, system=system), finding.text, [pattern], after))
+    match = matching_pattern(replace(finding.failure, system=system), finding.text, [pattern], after)
+    return _FailureKey(finding.id, failure_title(finding.failure), matched=bool(match))

@@ -38,8 +38,7 @@ class SearchTotals:
     """The outcomes with an expected failure."""
     errors: list[Outcome] = field(default_factory=list)
     windows: Counter[str] = field(default_factory=Counter)
-    """The number of simulated runs that reached each window, which is a step of a protocol such as an election, and
-    that interrupted a node in it."""
+    """For each step of a protocol, such as an election, how many simulated runs reached it (`Outcome.windows`)."""
     counts: Counter[str] = field(default_factory=Counter)
     """The sum of the outcomes' `counts`."""
     undecided: list[Outcome] = field(default_factory=list)
@@ -64,14 +63,15 @@ class SearchTotals:
             self.expected.append(outcome)
         if outcome.verdict is Verdict.UNKNOWN:
             self.undecided.append(outcome)
-        self.undecided = [each for each in self.undecided if not self._has_made_up_for(each)]
+        self.undecided = [run for run in self.undecided if not self._has_made_up_for(run)]
         if outcome.error is not None:
             self.errors.append(outcome)
 
     def _has_made_up_for(self, outcome: Outcome) -> bool:
-        """Returns True if all runs together have the operations and faults of which this one had too few."""
-        lacking = outcome.shortfalls
-        return bool(lacking) and all(self.counts[name] >= needed for name, needed in lacking.items())
+        """Returns True if all runs together have the operations and faults of which this run had too few."""
+        if not outcome.shortfalls:  # it is unknown for another reason
+            return False
+        return all(self.counts[name] >= needed for name, needed in outcome.shortfalls.items())
 
     @property
     def unknown(self) -> int:
@@ -97,8 +97,9 @@ class SearchTotals:
     def inconclusive_reason(self) -> str | None:
         """The reason why the search is inconclusive despite finding no failure, or None if enough runs were checked."""
         if self.errors:
-            message = (self.errors[0].error or "").strip().rpartition("\n")[2]
-            return f"{plural(len(self.errors), 'run')} hit a harness error (seed {self.errors[0].seed}: {message})"
+            first = self.errors[0]
+            last_line = (first.error or "").strip().split("\n")[-1]
+            return f"{plural(len(self.errors), 'run')} hit a harness error (seed {first.seed}: {last_line})"
         if not self.faults and any(outcome.choices.get("nemesis") for outcome in self.real):
             return "no fault took effect"
         if is_conclusive(self.runs - self.unknown, self.runs, MIN_CONCLUSIVE_SHARE):
@@ -106,10 +107,14 @@ class SearchTotals:
         return self.describe_unknown() if self.runs else "no run was completed"
 
     def describe_unknown(self) -> str:
+        summary = f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked"
         groups = sorted(self.reasons.values(), key=len, reverse=True)
-        reasons = [group[0] if len(groups) == 1 else f"{plural(len(group), 'run')}: {group[0]}" for group in groups]
-        listed = f" ({'; '.join(reasons)})" if reasons else ""
-        return f"{self.unknown} of {plural(self.runs, 'run')} could not be fully checked{listed}"
+        if not groups:
+            return summary
+        if len(groups) == 1:
+            return f"{summary} ({groups[0][0]})"
+        reasons = [f"{plural(len(group), 'run')}: {group[0]}" for group in groups]
+        return f"{summary} ({'; '.join(reasons)})"
 
 
 class Runner(Protocol[T]):
@@ -138,7 +143,7 @@ class Explorer:
         self._experiment = experiment
         self._store = store
         self.keep_going = keep_going
-        self._found = False
+        self._has_failure = False
 
     def explore(
         self,
@@ -154,7 +159,7 @@ class Explorer:
             finished = [*journal.read()]
             for outcome in finished:
                 self.totals.add(outcome)
-            strategy = (create_strategy or self._simulator_strategy)(finished)
+            strategy = create_strategy(finished) if create_strategy else self._simulator_strategy(finished)
             runs = islice(self._remaining_runs(finished), max_runs)
             for trial, outcome in strategy.run(runner, runs, lambda: self._should_stop(progress), progress.refresh):
                 self.totals.add(outcome)
@@ -164,7 +169,7 @@ class Explorer:
                 except CannotRun as error:  # a failure must still be reported
                     self.journal_error = str(error)
                 if outcome.verdict is Verdict.INVALID:
-                    self._found = True
+                    self._has_failure = True
                     yield trial, outcome
 
     def _simulator_strategy(self, finished: list[Outcome]) -> SearchStrategy:
@@ -173,7 +178,7 @@ class Explorer:
     @property
     def has_its_result(self) -> bool:
         """True once a run has failed, unless the search is to keep going."""
-        return self._found and not self.keep_going
+        return self._has_failure and not self.keep_going
 
     def _should_stop(self, progress: BatchProgress) -> bool:
         return bool(self.journal_error) or progress.should_stop() or self.has_its_result

@@ -85,7 +85,8 @@ def create_search(folder: Path, settings: SearchSettings) -> SearchStore:
     except OSError as error:
         raise CannotRun(f"{folder} cannot be created: {error.strerror}.") from error
     signatures = sign(normalize(settings.options))
-    settings = msgspec.structs.replace(settings, format=REAL_FORMAT if settings.real else FORMAT, signatures=signatures)
+    format_version = REAL_FORMAT if settings.real else FORMAT
+    settings = msgspec.structs.replace(settings, format=format_version, signatures=signatures)
     write_atomically(folder / SETTINGS_FILE, msgspec.json.format(msgspec.json.encode(settings), indent=1) + b"\n")
     return SearchStore(folder, settings)
 

@@ -74,16 +74,15 @@ TIMING_STREAMS: Final = ("network", "machine")
 
 @dataclass(frozen=True)
 class FailingRun:
-    """A failing run converted to a script.
-
-    `failed_after_s` counts from the start of the main phase. It is only known if an invariant was violated. `goal`
-    has those of the failures that each candidate is watched for."""
+    """A failing run converted to a script."""
 
     scenario: Scenario
     failures: frozenset[Failure]
     main_start_s: float
     failed_after_s: float | None
+    """The time from the start of the main phase to the first violation of an invariant, if there was one."""
     goal: Goal = field(default_factory=Goal)
+    """The subset of `failures` that candidates are checked for. Checking for all of them would take longer."""
 
 
 def capture_failing_run(plan: Plan) -> FailingRun | None:
@@ -101,23 +100,28 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
                 f"Only an invalid run can be shrunk, and this one is inconclusive: {reasons[0].rstrip('.')}."
             )
         return None
-    begins_ns = _main_start(simulated)
     failures = {finding.failure for finding in first_findings(results, simulated, history)}
-    unexpected = {failure for failure in failures if not failure.pattern}
-    failures = unexpected or failures
-    rules = {failure.rule for failure in failures}
-    violations_ns = [finding.time for finding in simulated.findings if finding.rule in rules]
+    if unexpected := {failure for failure in failures if not failure.pattern}:  # no `--expected` pattern covers them
+        failures = unexpected
     return FailingRun(
         scenario=to_scenario(simulated, history),
         failures=frozenset(failures),
-        main_start_s=begins_ns / NS,
-        failed_after_s=(min(violations_ns) - begins_ns) / NS if violations_ns else None,
+        main_start_s=_main_start(simulated) / NS,
+        failed_after_s=_first_violation_s(simulated, failures),
         goal=_cheapest_goal(simulated, failures),
     )
 
 
+def _first_violation_s(simulated: Simulated, failures: Set[Failure]) -> float | None:
+    rules = {failure.rule for failure in failures}
+    times_ns = [finding.time for finding in simulated.findings if finding.rule in rules]
+    return (min(times_ns) - _main_start(simulated)) / NS if times_ns else None
+
+
 def _cheapest_goal(simulated: Simulated, failures: Set[Failure]) -> Goal:
-    """Selects the symptoms that take the least simulation and checking to detect."""
+    """Selects the failures that are cheapest to detect.
+
+    In order of preference: invariants violated by the end of the final reads, anomalies, and later violations."""
     reads_end_ns = next((phase["end"] for phase in simulated.phases if phase["name"] == FINAL_READS), simulated.end)
     rules_broken_early = {finding.rule for finding in simulated.findings if finding.time <= reads_end_ns}
     violations = frozenset(failure for failure in failures if failure.checker == SIMULATION)
@@ -125,14 +129,15 @@ def _cheapest_goal(simulated: Simulated, failures: Set[Failure]) -> Goal:
         return Goal(violations, early=True)
     if anomalies := frozenset(failure for failure in failures if failure.workload):
         return Goal(anomalies)
-    # If there are other failures too, such as a crash in a log, the violations may only be their consequence. An empty
-    # goal then has each candidate checked in full.
-    return Goal(violations) if violations == failures else Goal()
+    if violations == failures:
+        return Goal(violations)
+    return Goal()  # check everything: the violations may only follow from another failure, such as a crash
 
 
 def to_scenario(simulated: Simulated, history: History) -> Scenario:
     """Returns the scenario that repeats a simulated run."""
-    experiment, begins_ns = simulated.experiment, _main_start(simulated)
+    experiment = simulated.experiment
+    begins_ns = _main_start(simulated)
     script = exact_script(history, begins_ns=begins_ns, ends_ns=begins_ns + round(experiment.time_limit * NS))
     scripted = msgspec.structs.replace(experiment, schedule=None, nemesis=script.kinds, swarm=False, focus=())
     return Scenario(scripted, script)
@@ -154,7 +159,7 @@ class Shrinker:
     totals: SearchTotals = field(default_factory=SearchTotals)
     _cut_short: bool = field(default=False, init=False)
     _passed: set[bytes] = field(default_factory=set, init=False)
-    """The candidates that did not fail. Later rounds propose many of them again."""
+    """The fingerprints of the candidates that did not fail. Later rounds propose many of them again."""
     _failed_after_s: float | None = field(default=None, init=False)
     """When the smallest scenario so far violates an invariant, if that is known."""
     _needs_nodes: bool = field(default=False, init=False)
@@ -170,7 +175,7 @@ class Shrinker:
     def reproduce(self, run: FailingRun) -> Scenario | None:
         """Returns a variant of the scenario that reproduces the failure, adjusting timings if necessary, or None if
         no variant fails."""
-        self._begin("reproducing", run.scenario)
+        self._show_progress("reproducing", run.scenario)
         candidates = [run.scenario, *_timing_variants(run.scenario, TIMING_ATTEMPTS, at_s=(0.0, run.main_start_s))]
         failing = self._first_failing(candidates)
         return None if failing is None else candidates[failing]
@@ -182,13 +187,19 @@ class Shrinker:
         candidates = [short.without_final_checks()]
         if short is not scenario:
             candidates.append(short)
-        scenario = self._first_of("reducing time", scenario, candidates)
+        scenario = self._try_candidates("reducing time", scenario, candidates)
         for _ in range(ROUNDS):
             before = scenario.size
             scenario = self._shrink_once(scenario)
             if scenario.size == before or self._cut_short:
                 break
         return scenario
+
+    def _try_candidates(self, phase: str, current: Scenario, candidates: Sequence[Scenario]) -> Scenario:
+        """Returns the first candidate that fails, or else `current` itself."""
+        self._show_progress(phase, current)
+        index = self._first_failing(candidates)
+        return current if index is None else candidates[index]
 
     def _shrink_once(self, scenario: Scenario) -> Scenario:
         steps = (
@@ -206,30 +217,30 @@ class Shrinker:
         for step in steps:
             scenario = step(scenario)
         if not self._needs_nodes:
-            fewer = self._first_of("reducing nodes", scenario, list(_fewer_nodes(scenario)))
+            fewer = self._try_candidates("reducing nodes", scenario, list(_fewer_nodes(scenario)))
             self._needs_nodes = fewer is scenario
             scenario = fewer
         return self._shorten(scenario)
 
     def _skip_start(self, scenario: Scenario) -> Scenario:
         """Keeps only the last seconds, which makes every later candidate cheap."""
-        return self._first_of("reducing time", scenario, [*_endings(scenario)])
+        return self._try_candidates("reducing time", scenario, [*_endings(scenario)])
 
     def _thin_operations(self, scenario: Scenario) -> Scenario:
         """Cuts the load, which takes most of the time to simulate. Many failures need no specific operations."""
         failing_workloads = {failure.workload for failure in self.goal.failures if failure.workload}
-        scenario = self._first_of("reducing operations", scenario, [*_operations_of(failing_workloads, scenario)])
-        return self._first_of("reducing operations", scenario, [*_thinned(scenario)])
+        scenario = self._try_candidates("reducing operations", scenario, [*_operations_of(failing_workloads, scenario)])
+        return self._try_candidates("reducing operations", scenario, [*_thinned(scenario)])
 
     def _remove_faults(self, scenario: Scenario) -> Scenario:
-        self._begin("reducing faults", scenario)
+        self._show_progress("reducing faults", scenario)
         return self._minimize(scenario.script.faults, scenario.with_faults)
 
     def _simplify_triggers(self, scenario: Scenario) -> Scenario:
         for position in range(len(scenario.script.faults)):
-            while candidates := [*_simpler_triggers(scenario, position)]:
-                simpler = self._first_of("reducing trigger steps", scenario, candidates)
-                if simpler is scenario:
+            while candidates := list(_simpler_triggers(scenario, position)):
+                simpler = self._try_candidates("reducing trigger steps", scenario, candidates)
+                if simpler is scenario:  # no candidate failed
                     break
                 scenario = simpler
         return scenario
@@ -237,28 +248,22 @@ class Shrinker:
     def _remove_settings(self, scenario: Scenario) -> Scenario:
         if not scenario.experiment.node_settings:
             return scenario
-        self._begin("reducing node settings", scenario)
+        self._show_progress("reducing node settings", scenario)
         return self._minimize(scenario.experiment.node_settings, scenario.with_settings)
 
     def _remove_operations(self, scenario: Scenario) -> Scenario:
         """Removes as many client operations as possible.
 
         At least one is kept, because workloads generate their own operations for an empty script."""
-        self._begin("reducing operations", scenario)
+        self._show_progress("reducing operations", scenario)
         return self._minimize(scenario.script.operations, scenario.with_operations, empty=False)
 
     def _shorten(self, scenario: Scenario) -> Scenario:
         while True:
-            shorter = self._first_of("reducing time", scenario, [*_truncations(scenario, self._failed_after_s)])
+            shorter = self._try_candidates("reducing time", scenario, [*_truncations(scenario, self._failed_after_s)])
             if shorter is scenario:
                 return scenario
             scenario = shorter
-
-    def _first_of(self, phase: str, scenario: Scenario, candidates: Sequence[Scenario]) -> Scenario:
-        """Returns the first candidate that fails, or else the current scenario."""
-        self._begin(phase, scenario)
-        failing = self._first_failing(candidates)
-        return scenario if failing is None else candidates[failing]
 
     def _minimize(self, items: Sequence[T], make: Callable[[Sequence[T]], Scenario], *, empty: bool = True) -> Scenario:
         """Returns the scenario that `make` builds from the fewest `items` that fail. With `empty`, that may be none."""
@@ -268,43 +273,45 @@ class Shrinker:
 
         return make(minimize(items, first_failing, empty=empty))
 
-    def _begin(self, phase: str, scenario: Scenario) -> None:
+    def _show_progress(self, phase: str, scenario: Scenario) -> None:
         self.progress.begin(phase)
         self.progress.status = lambda: [f"{plural(self.totals.runs, 'run')}, smallest so far: {scenario.size}"]
 
     def _first_failing(self, scenarios: Iterable[Scenario], base: Scenario | None = None) -> int | None:
-        """Returns the index of the first failing scenario. They resume from a checkpoint of `base` if they can.
+        """Simulates scenarios in parallel, and returns the index of the first that fails.
 
-        It waits for all earlier ones, so the result does not depend on --jobs."""
+        After a failure, it starts no more but waits for the running ones, so the result does not depend on --jobs."""
         failing: dict[int, tuple[Candidate, Outcome]] = {}
-
-        def candidates() -> Iterator[Candidate]:
-            for index, scenario in enumerate(scenarios):
-                if failing:
-                    return
-                if _fingerprint(scenario.experiment, scenario.script) in self._passed:
-                    continue
-                if self.progress.should_stop():
-                    self._cut_short = True
-                    return
-                shared = None  # the start that it has in common with `base`, which need not be simulated again
-                if base is not None and base.experiment == scenario.experiment:
-                    shared = worthwhile_prefix(base.script, scenario.script)
-                yield Candidate(scenario.experiment, index, scenario.script, goal=self.goal, shared=shared)
-
-        for candidate, outcome in self.runner.run(candidates(), self.progress.refresh):
+        until_failure = takewhile(lambda _: not failing, scenarios)
+        for candidate, outcome in self.runner.run(self._untried(until_failure, base), self.progress.refresh):
             self.totals.add(outcome)
-            if any(map(self.is_original, outcome.findings)):
+            if any(self.is_original(finding) for finding in outcome.findings):
                 failing[candidate.number] = candidate, outcome
             elif outcome.error is None:
                 self._passed.add(_fingerprint(candidate.experiment, candidate.script))
         if not failing:
             return None
-        candidate, outcome = failing[min(failing)]
+        first = min(failing)
+        self._record_smallest(*failing[first])
+        return first
+
+    def _untried(self, scenarios: Iterable[Scenario], base: Scenario | None) -> Iterator[Candidate]:
+        """Yields a candidate for each scenario that has not passed before. Its number is the scenario's index."""
+        for index, scenario in enumerate(scenarios):
+            if _fingerprint(scenario.experiment, scenario.script) in self._passed:
+                continue
+            if self.progress.should_stop():
+                self._cut_short = True
+                return
+            prefix = None  # the start that it has in common with `base` need not be simulated again
+            if base is not None and base.experiment == scenario.experiment:
+                prefix = worthwhile_prefix(base.script, scenario.script)
+            yield Candidate(scenario.experiment, index, scenario.script, goal=self.goal, shared=prefix)
+
+    def _record_smallest(self, candidate: Candidate, outcome: Outcome) -> None:
         assert candidate.script is not None
         self._failed_after_s = outcome.failed_after_s if isinstance(outcome, CandidateOutcome) else None
-        self._begin(self.progress.phase, Scenario(candidate.experiment, candidate.script))
-        return candidate.number
+        self._show_progress(self.progress.phase, Scenario(candidate.experiment, candidate.script))
 
     def is_original(self, finding: Finding) -> bool:
         """Returns True if a finding is one of the symptoms of the original run.
@@ -378,11 +385,17 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
     names = node_names(scenario.experiment)
     if len(names) <= MIN_NODES:
         return
-    # Each kind of fault lists its targets under other keys, so look for the quoted name in the text of its details.
-    faults_on = {name: sum(repr(name) in repr(fault.exact) for fault in scenario.script.faults) for name in names}
-    for subset in sorted(combinations(names, MIN_NODES), key=lambda subset: -sum(faults_on[name] for name in subset)):
+    faults_on = {name: _count_faults_on(name, scenario.script) for name in names}
+    subsets = list(combinations(names, MIN_NODES))
+    subsets.sort(key=lambda subset: sum(faults_on[name] for name in subset), reverse=True)
+    for subset in subsets:
         fewer = restrict_to_nodes(scenario, subset)
         yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, at_s=(0.0,)))
+
+
+def _count_faults_on(node: str, script: Script) -> int:
+    # Each kind of fault lists its targets under other keys, so look for the quoted name in the text of its details.
+    return sum(1 for fault in script.faults if repr(node) in repr(fault.exact))
 
 
 def run_candidate(candidate: Candidate) -> Outcome:
