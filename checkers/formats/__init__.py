@@ -2,8 +2,9 @@
 
 1. Decode: file_decoding.py, layouts.py and detect.py, then edn.py, json_objects.py, csv_rows.py, jepsen_log.py or
    porcupine_json.py. The result is a table of fields (table.py).
-2. Map: field_map.py gives fields and values their meanings, choices.py and unused_fields.py find what the data leaves
-   open, and records.py and operation_rows.py apply the mapping. map_hints.py suggests one for an unreadable file.
+2. Map: field_map.py and map_inference.py give fields and values their meanings, and choices.py and unused_fields.py
+   find what the data leaves open. table_history.py applies the mapping, through translation.py, records.py and
+   operation_rows.py. map_hints.py suggests a mapping for an unreadable file.
 3. Validate: history_builder.py.
 
 raftstorm.py is a shortcut for files that need no mapping. export.py writes a history for Knossos and Elle.

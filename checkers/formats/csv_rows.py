@@ -24,6 +24,7 @@ from raftstorm.checkers.formats.json_objects import reject_deep, too_deep
 from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS, Table
 from raftstorm.checkers.formats.timestamps import are_digits
+from raftstorm.checkers.formats.translation import translate_column
 from raftstorm.checkers.history import HistoryError
 
 MAX_TITLE_LINES: Final = 20
@@ -145,7 +146,7 @@ def parse_cells(table: Table, mapping: FieldMap, *, strings: bool | None) -> Non
 
     With `strings`, numbers are text too if all operations are the kv model's: appending 1 and 2 gives "12".
     """
-    operations = mapping.column(table, "f")
+    operations = translate_column(table, mapping, "f")
     values = {name for role, name in mapping.fields.items() if role in _VALUE_ROLES}
     if strings is None:
         strings = "append" in operations or not _reads_unwritten_zero(table, values, operations)

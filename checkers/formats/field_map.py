@@ -9,16 +9,16 @@
     unit=ms                one of the SETTINGS
 
 A *role* is what a field holds, such as `process` or `status`. A *spelling* is a value as normalized text. A *scope* is
-a role, or `operation:role` for one kind of operation. In an entry, `ours` is the left side and `theirs` the right.
+a role, or `operation:role` for one kind of operation. The role `f` is the operation's name.
 
-This module has all the names and values that are recognized without --map. No decoder interprets a field itself.
+The tables below have the names and values that are recognized without --map. No decoder interprets a field itself.
 """
 
 from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from copy import deepcopy
 from dataclasses import dataclass, field, replace
 from fnmatch import fnmatchcase
@@ -26,9 +26,8 @@ from functools import lru_cache
 from typing import Any, Final, NamedTuple, TypeAlias
 
 from raftstorm.checkers.errors import BadOption, suggest
-from raftstorm.checkers.formats.table import Table, short_repr
+from raftstorm.checkers.formats.table import Table
 from raftstorm.checkers.formats.timestamps import UNITS_NS
-from raftstorm.checkers.history import HistoryError
 
 MapOption: TypeAlias = str | Mapping[str, str | Sequence[str]]
 """The text of --map, or the same entries as a dictionary."""
@@ -120,36 +119,30 @@ class FieldMap:
     @classmethod
     def parse(cls, option: MapOption | None) -> FieldMap:
         """Parses the --map option. Raises BadOption."""
-        if isinstance(option, str):
-            entries = [entry.partition("=") for entry in option.split(",") if entry.strip()]
-        else:
-            lists = {name: each if isinstance(each, list | tuple) else [each] for name, each in (option or {}).items()}
-            entries = [(name, "=", str(each)) for name, values in lists.items() for each in values]
-        parsed = cls()
-        for ours, equals, theirs in entries:
-            if not equals:
-                raise BadOption(f"--map takes entries such as process=proc or type.ok=Finish, not {ours!r}.")
-            parsed.add(ours.strip(), theirs.strip())
-        return parsed
+        mapping = cls()
+        for left, right in _split_entries(option or {}):
+            mapping.add(left.strip(), right.strip())
+        return mapping
 
-    def add(self, ours: str, theirs: str) -> None:
-        f, _, last = ours.rpartition(":")
-        if ours == "ignore":
-            _append_once(self.ignored, theirs)
-        elif ours in SETTINGS:
-            if theirs not in SETTINGS[ours]:
-                raise BadOption(f"--map {ours} must be one of {', '.join(SETTINGS[ours])}, not {theirs!r}.")
-            self.settings[ours] = theirs
-        elif f and last in ("fail", "info"):
-            name, equals, text = theirs.partition("=")
+    def add(self, left: str, right: str) -> None:
+        """Adds the entry left=right, in any of the forms that the top of this file shows."""
+        f, _, target = left.rpartition(":")
+        if left == "ignore":
+            _append_once(self.ignored, right)
+        elif left in SETTINGS:
+            if right not in SETTINGS[left]:
+                raise BadOption(f"--map {left} must be one of {', '.join(SETTINGS[left])}, not {right!r}.")
+            self.settings[left] = right
+        elif f and target in ("fail", "info"):
+            name, equals, text = right.partition("=")
             if not equals:
-                raise BadOption(f"--map {ours} takes a field and its value, as in {ours}=rejected=true.")
-            _append_once(self.marks, Mark(f, last, name, spelling(text)))
-        elif "." in last:
-            scope, _, meaning = ours.rpartition(".")
-            self._add_value(scope, meaning, theirs)
+                raise BadOption(f"--map {left} takes a field and its value, as in {left}=rejected=true.")
+            _append_once(self.marks, Mark(f, target, name, spelling(text)))
+        elif "." in target:
+            scope, _, meaning = left.rpartition(".")
+            self._add_value(scope, meaning, right)
         else:
-            self._add_field(ours, theirs)
+            self._add_field(left, right)
 
     def _add_field(self, role: str, name: str) -> None:
         if role not in ROLES:
@@ -159,40 +152,15 @@ class FieldMap:
                 raise BadOption(f"--map gives {role} two fields, {self.fields[role]!r} and {name!r}.")
             _append_once(self.more_keys, name)
 
-    def _add_value(self, scope: str, meaning: str, theirs: str) -> None:
-        role = _role_of_scope(scope)
-        if role not in ROLES or (role == "f" and scope != role):
+    def _add_value(self, scope: str, meaning: str, value: str) -> None:
+        role = role_of_scope(scope)
+        if role not in ROLES or scope.endswith(":f"):
             raise _no_such_entry(scope, role)
-        vocabulary = OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})
-        meanings = list(dict.fromkeys(vocabulary.values()))
-        meanings += ["absent", "null"] if role in ("status", "success", *OUTCOME_CARRIERS) else ["null"]
-        if role != "f" and meaning not in meanings:
-            raise BadOption(f"--map: {role} has no value {meaning!r}: {suggest(meaning, meanings)}")
-        if self.values.setdefault(scope, {}).setdefault(spelling(theirs), meaning) != meaning:
-            raise BadOption(f"--map gives the {role} {theirs!r} two meanings.")
-
-    def marked(self, table: Table) -> list[str | None]:
-        """Returns the outcome that the marks give to each record. Of several, fail prevails."""
-        outcomes: list[str | None] = [None] * len(table.lines)
-        kinds = self.column(table, "f")
-        for mark in sorted(self.marks, key=lambda mark: mark.outcome == "fail"):
-            values = self._with_invocations(table, table.hashable(mark.name))
-            matching = {each for each in {*values} if _matches(mark.text, spelling(each))}
-            for row, (f, value) in enumerate(zip(kinds, values, strict=True)):
-                if f == mark.f and value in matching:
-                    outcomes[row] = mark.outcome
-        return outcomes
-
-    def _with_invocations(self, table: Table, values: list[Any]) -> list[Any]:
-        """Gives each completion without a value that of its invocation. Modifies `values`, and returns it."""
-        invoked: dict[Any, Any] = {}
-        processes = table.hashable(self.fields.get("process"))
-        for row, type_ in enumerate(self.column(table, "type")):
-            if type_ == "invoke":
-                invoked[processes[row]] = values[row]
-            elif values[row] is None:
-                values[row] = invoked.get(processes[row])
-        return values
+        if role != "f" and meaning not in _valid_meanings(role):
+            raise BadOption(f"--map: {role} has no value {meaning!r}: {suggest(meaning, _valid_meanings(role))}")
+        meanings = self.values.setdefault(scope, {})
+        if meanings.setdefault(spelling(value), meaning) != meaning:
+            raise BadOption(f"--map gives the {role} {value!r} two meanings.")
 
     def entries(self) -> dict[str, list[str]]:
         """Returns the mapping as --json shows it. `parse` accepts it."""
@@ -200,16 +168,19 @@ class FieldMap:
         for role in ROLES:
             if role in self.fields:
                 entries[role] = self.key_fields if role == "key" else [self.fields[role]]
-            for scope in self._scopes(role):
+            for scope in self.scopes(role):
                 for text, meaning in self.values[scope].items():
                     entries.setdefault(f"{scope}.{meaning}", []).append(text)
         for mark in self.marks:
             entries.setdefault(f"{mark.f}:{mark.outcome}", []).append(f"{mark.name}={mark.text}")
         entries |= {name: [value] for name, value in self.settings.items()}
-        return entries | ({"ignore": [*self.ignored]} if self.ignored else {})
+        if self.ignored:
+            entries["ignore"] = list(self.ignored)
+        return entries
 
-    def _scopes(self, role: str) -> list[str]:
-        return [scope for scope in self.values if _role_of_scope(scope) == role]
+    def scopes(self, role: str) -> list[str]:
+        """Returns the scopes in which entries translate a role's values, such as ["error", "get:error"]."""
+        return [scope for scope in self.values if role_of_scope(scope) == role]
 
     @property
     def key_fields(self) -> list[str]:
@@ -227,7 +198,7 @@ class FieldMap:
 
     def option(self, *more: str) -> str:
         """Returns the --map option for this mapping and further entries, quoted for a shell."""
-        entries = [f"{ours}={theirs}" for ours, each in self.entries().items() for theirs in each]
+        entries = [f"{left}={right}" for left, values in self.entries().items() for right in values]
         return f"--map {shlex.quote(','.join(dict.fromkeys([*entries, *more])))}"
 
     def extended(self, entries: Iterable[str]) -> FieldMap:
@@ -240,7 +211,7 @@ class FieldMap:
     def unused(self, names: Iterable[str]) -> list[str]:
         """Returns the fields that the mapping names neither directly nor through a parent, as `req` for `req.key`."""
         used = self.names
-        return [name for name in names if not any(f"{name}.".startswith(f"{each}.") for each in used)]
+        return [name for name in names if not any(is_within(name, used_name) for used_name in used)]
 
     def completed(self, names: Iterable[str]) -> FieldMap:
         """Returns a copy in which the remaining roles have the fields that are named after them."""
@@ -257,59 +228,9 @@ class FieldMap:
             if text in meanings:
                 return meanings[text]
             for pattern, meaning in meanings.items():
-                # A pattern without any letter or digit, such as a lone *, is a wildcard only if it means ok.
-                if "*" in pattern and (meaning == "ok" or re.search(r"\w", pattern)) and _matches(pattern, text):
+                if _is_wildcard(pattern, meaning) and matches_pattern(pattern, text):
                     return meaning
         return None
-
-    def declared(self, table: Table, role: str) -> list[str | None]:
-        """Returns the meaning that the entries give to each value of a role, or an empty list if there are none."""
-        if not (scopes := self._scopes(role)):
-            return []
-        column = table.hashable(self.fields[role])
-        if scopes == [role]:
-            by_value = {value: self.meaning(role, spelling(value)) for value in set(column)}
-            return [by_value[value] for value in column]
-        pairs = list(zip(self.column(table, "f"), column, strict=True))
-        by_pair = {(f, value): self.meaning(role, spelling(value), f) for f, value in set(pairs)}
-        return [by_pair[pair] for pair in pairs]
-
-    def column(self, table: Table, role: str) -> list[Any]:
-        """Returns the meanings of a role's values, and adds the spellings that it translated to this mapping.
-
-        Raises HistoryError for a value that has no meaning."""
-        if role not in self.fields or (role != "f" and role not in VOCABULARY):
-            return self._free_column(table, role)
-        column = table.hashable(self.fields[role])
-        if self._scopes(role) in ([], [role]):  # no meaning depends on the operation
-            meanings = {value: self._translate(table, role, value) for value in dict.fromkeys(column)}
-            return [meanings[value] for value in column]
-        rows = list(zip(column, self.declared(table, role), strict=True))
-        undeclared = dict.fromkeys(value for value, declared in rows if not declared)
-        meanings = {value: self._translate(table, role, value) for value in undeclared}
-        return [None if declared == "null" else declared or meanings[value] for value, declared in rows]
-
-    def _translate(self, table: Table, role: str, value: Any) -> str | None:
-        """Returns the meaning of one value, and records it in this mapping if it is spelled differently."""
-        text = spelling(value)
-        meaning = self.meaning(role, text) or VOCABULARY.get(role, {}).get(text)
-        if meaning is None and role == "f" and isinstance(value, str):
-            meaning = self.operation_name(value)
-        if meaning is not None and meaning.lower() != text:
-            self.values.setdefault(role, {})[text] = meaning
-        elif meaning is None and text:
-            line = table.lines[table.hashable(self.fields[role]).index(value)]
-            raise HistoryError(line, f"{self.fields[role]!r} has the unrecognized value {short_repr(value)}")
-        return None if meaning == "null" else meaning
-
-    def _free_column(self, table: Table, role: str) -> list[Any]:
-        """Returns the values of a role without a vocabulary. A value that --map gives a meaning becomes None,
-        except for an error that means fail or info, and any other value that means ok."""
-        column = table.joined(self.key_fields) if role == "key" else table.values(self.fields.get(role))
-        kept = (None, "fail", "info") if role == "error" else (None, "ok")
-        if declared := self.declared(table, role):
-            return [value if meaning in kept else None for value, meaning in zip(column, declared, strict=True)]
-        return column
 
     def operation_name(self, text: str) -> str:
         name = text.strip().removeprefix(":")
@@ -324,14 +245,48 @@ class FieldMap:
         return UNITS_NS.get(match[1] if match else self.settings.get("unit", ""))
 
 
+def _split_entries(option: MapOption) -> Iterator[tuple[str, str]]:
+    """Yields the left and the right side of each entry."""
+    if isinstance(option, str):
+        for entry in filter(str.strip, option.split(",")):
+            left, equals, right = entry.partition("=")
+            if not equals:
+                raise BadOption(f"--map takes entries such as process=proc or type.ok=Finish, not {entry!r}.")
+            yield left, right
+    else:
+        for left, one_or_many in option.items():
+            values = one_or_many if isinstance(one_or_many, list | tuple) else [one_or_many]
+            yield from ((left, str(value)) for value in values)
+
+
+def _valid_meanings(role: str) -> list[str]:
+    vocabulary = OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})
+    meanings = list(dict.fromkeys(vocabulary.values()))
+    if role in ("status", "success", *OUTCOME_CARRIERS):
+        meanings.append("absent")
+    return [*meanings, "null"]
+
+
+def _is_wildcard(pattern: str, meaning: str) -> bool:
+    """A pattern without any letter or digit, such as a lone *, is a wildcard only if it means ok."""
+    if "*" not in pattern:
+        return False
+    return meaning == "ok" or re.search(r"\w", pattern) is not None
+
+
+def is_within(name: str, parent: str) -> bool:
+    """Returns True if a field is `parent` or a member of it, as `req.key` is of `req`."""
+    return name == parent or name.startswith(f"{parent}.")
+
+
 def _precedence(name: str) -> int:
     """Ranks the fields that suggest one role: its exact name wins, then a synonym, then a member such as `req.key`."""
-    if _letters(name) in ROLES:
+    if bare_name(name) in ROLES:
         return 0
-    return 1 if _own_role(name) else 2
+    return 1 if _role_of_whole_name(name) else 2
 
 
-def _role_of_scope(scope: str) -> str:
+def role_of_scope(scope: str) -> str:
     return scope.rpartition(":")[2]
 
 
@@ -351,7 +306,7 @@ def spelling(value: Any) -> str:
     return "" if value is None else re.sub(r"^:|(?<=^\d)\.0$", "", " ".join(str(value).lower().split()))
 
 
-def _matches(pattern: str, text: str) -> bool:
+def matches_pattern(pattern: str, text: str) -> bool:
     """Matches a pattern in which only * is special."""
     return fnmatchcase(text, re.sub(r"[?[]", r"[\g<0>]", pattern))
 
@@ -366,10 +321,12 @@ def role_of(name: str) -> str | None:
 
     A member such as `req.key` has the role of its last part, unless it contradicts the parent, as in `output.key`."""
     parent, _, member = name.rpartition(".")
-    if (role := _own_role(name)) or not parent:
-        return role
-    role = _own_role(member)
-    side = _own_role(parent.partition(".")[0])  # the role of the outermost parent, such as "input" or "output"
+    if _role_of_whole_name(name) or not parent:
+        return _role_of_whole_name(name)
+    role = _role_of_whole_name(member)
+    side = _role_of_whole_name(
+        parent.partition(".")[0]
+    )  # the role of the outermost parent, such as "input" or "output"
     if role == "value":
         return side if side in ("input", "output") else None
     if role in ("f", "type", "key", "expected", "new"):
@@ -380,9 +337,14 @@ def role_of(name: str) -> str | None:
 
 
 @lru_cache(maxsize=1024)
-def _own_role(name: str) -> str | None:
-    letters = _letters(name)
+def _role_of_whole_name(name: str) -> str | None:
+    letters = bare_name(name)
     return next((role for role, pattern in ROLES.items() if re.fullmatch(pattern, letters)), None)
+
+
+def is_log_key_part(name: str) -> bool:
+    """Returns True if a field belongs to the key by default in the history of a log, such as Kafka."""
+    return bare_name(name) in ("topic", "partition")
 
 
 def normal_name(name: str) -> str:
@@ -391,116 +353,9 @@ def normal_name(name: str) -> str:
     return "_".join(words).casefold().replace("\N{GREEK SMALL LETTER MU}", "u")
 
 
-def _letters(name: str) -> str:
+def bare_name(name: str) -> str:
+    """Returns a field's name without case and punctuation: Client_ID is clientid."""
     return normal_name(name).replace("_", "")
-
-
-def infer_map(table: Table, given: FieldMap) -> FieldMap:
-    """Completes the user's mapping for a table.
-
-    Raises BadOption if the user's mapping does not fit the table."""
-    for name in given.names:
-        if not any(f"{each}.".startswith(f"{name}.") for each in table.columns):
-            raise BadOption(f"--map: the operations have no field {name!r}: {suggest(name, table.columns)}")
-    mapping = given.completed(table.columns)
-    fields = mapping.fields
-    types = {mapping.values.get("type", {}).get(text, text) for text in spellings(table, fields.get("type"))}
-    has_rows = mapping.has_rows and "invoke" not in types  # a file with invocations has one record per event
-    inapplicable_roles = ("time", "index") if has_rows else ("start", "end", "duration")
-    for role in inapplicable_roles:
-        if role in given.fields:
-            raise BadOption(
-                f"--map {role} does not apply to a file with one record per {'operation' if has_rows else 'event'}."
-            )
-        fields.pop(role, None)
-    has_read_modes = not spellings(table, fields.get("read")).isdisjoint(READ_MODES)
-    if not has_read_modes and "read" not in given.fields and "read" not in given.values:
-        fields.pop("read", None)  # other tools use this name for other things
-    _settle_ambiguous_names(table, given, fields, has_rows=has_rows)
-    if "offset" in fields:
-        _settle_log_fields(table, given, mapping)
-    for role in map(_role_of_scope, given.values):
-        if role not in fields:
-            raise BadOption(f"--map translates values of {role}, but no field has that role: add {role}=FIELD.")
-    if fields.keys() >= {"start", "end", "duration"}:
-        raise BadOption("--map duration does not apply to a file with both start and end times.")
-    _match_flag_synonyms(table, mapping)
-    _reject_misspelled_outcomes(table, mapping)
-    return mapping
-
-
-def _settle_ambiguous_names(table: Table, given: FieldMap, fields: dict[str, str], *, has_rows: bool) -> None:
-    """Assigns the roles that depend on other fields, by modifying `fields`.
-
-    That concerns fields named `type`, `kind` or `result`, and a second field that looks like a status."""
-    if has_rows and "f" not in fields and "type" in fields.keys() - given.fields.keys():
-        fields["f"] = fields.pop("type")
-    for name in given.unused(table.columns):
-        if _letters(name) == "kind" and not spellings(table, name).isdisjoint(("read", "get", "write", "put", "set")):
-            fields.setdefault("f", name)
-        if role_of(name) == "status" and name != fields.get("status") and "status" not in given.fields | given.values:
-            # Words such as "ok" and "timeout" make a better status than numeric codes.
-            codes, words = (spellings(table, each) - {""} for each in (fields.get("status"), name))
-            if words and words <= OUTCOMES.keys() and all(map(str.isdecimal, codes)):
-                fields["status"] = name
-        if _letters(name) == "result" and has_rows and fields.keys().isdisjoint(("type", "status")):
-            # `result` is the status if it holds only outcomes, and another field holds the response.
-            others = {role: each for role, each in fields.items() if each != name}
-            if others.keys() & {"value", "output"} and spellings(table, name) <= OUTCOMES.keys():
-                fields.clear()
-                fields |= others | {"status": name}
-
-
-def _settle_log_fields(table: Table, given: FieldMap, mapping: FieldMap) -> None:
-    """Drops an inferred offset field unless the file is of a log. A log's default key is its topic and partition."""
-    if "offset" not in given.fields and "poll" not in deepcopy(mapping).column(table, "f"):
-        del mapping.fields["offset"]
-    elif "key" not in mapping.fields:
-        for name in mapping.unused(table.columns):
-            if _letters(name) in ("topic", "partition"):
-                mapping.add("key", name)
-
-
-def _match_flag_synonyms(table: Table, mapping: FieldMap) -> None:
-    """Applies an entry for the value 0 to a file that writes false instead, and so on for all flags."""
-    for scope, text in absent_values(table, mapping):
-        others = _unmapped_standard_values(table, mapping, scope)
-        if synonyms := [each for each in others if text in FLAGS and FLAGS.get(each) == FLAGS[text]]:
-            meanings = mapping.values[scope]
-            meanings |= dict.fromkeys(synonyms, meanings.pop(text))
-
-
-def _reject_misspelled_outcomes(table: Table, mapping: FieldMap) -> None:
-    """Raises BadOption if an entry matches nothing, and may have been meant for a value with a default meaning."""
-    for role, text in absent_values(table, mapping):
-        if role not in ("type", "status", "success"):
-            continue
-        meaning = mapping.values[role][text]
-        for other in _unmapped_standard_values(table, mapping, role):
-            default = VOCABULARY[role][other]
-            if default not in (meaning, "invoke", "ok", "true"):
-                raise BadOption(
-                    f"--map: {mapping.fields[role]!r} is never {text!r}, but it is {other!r}: add "
-                    f"{role}.{meaning}={other} if you meant that value, or else {role}.{default}={other}."
-                )
-
-
-def _unmapped_standard_values(table: Table, mapping: FieldMap, scope: str) -> list[str]:
-    """Returns the spellings in the file that have a default meaning, and no entry in this scope."""
-    role = _role_of_scope(scope)
-    standard = spellings(table, mapping.fields[role]) & VOCABULARY.get(role, {}).keys()
-    return sorted(standard - mapping.values[scope].keys())
-
-
-def absent_values(table: Table, mapping: FieldMap) -> list[tuple[str, str]]:
-    """Returns the scope and spelling of each mapped value that never occurs."""
-    found = {scope: spellings(table, mapping.fields[_role_of_scope(scope)]) for scope in mapping.values}
-    return [
-        (scope, text)
-        for scope, meanings in mapping.values.items()
-        for text in sorted(meanings.keys() - found[scope])
-        if "*" not in text or not any(_matches(text, each) for each in found[scope])
-    ]
 
 
 def spellings(table: Table, name: str | None) -> set[str]:

@@ -23,6 +23,7 @@ from raftstorm.checkers.formats.file_decoding import to_utf8
 from raftstorm.checkers.formats.json_objects import reject_deep
 from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import MAX_FIELDS, Table, short_repr
+from raftstorm.checkers.formats.translation import translate_column
 from raftstorm.checkers.formatting.exception_text import describe_exception
 from raftstorm.checkers.readings import WAY_OUT
 
@@ -220,7 +221,7 @@ def without_markers(table: Table, given: FieldMap) -> tuple[Table, str]:
 
 def name_completions(table: Table, mapping: FieldMap) -> None:
     """Gives each completion the operation and the key of its invocation, if it has none. The table is changed."""
-    processes, types = table.hashable(mapping.fields.get("process")), mapping.column(table, "type")
+    processes, types = table.hashable(mapping.fields.get("process")), translate_column(table, mapping, "type")
     for name in filter(None, (mapping.fields.get("f"), *mapping.key_fields)):
         if None in (column := table.values(name)):
             latest: dict[Any, Any] = {}
@@ -237,7 +238,7 @@ def drop_zero_values(table: Table, mapping: FieldMap) -> None:
     names = {
         role: name for role in ("output", "input", "value", "new", "expected") if (name := mapping.fields.get(role))
     }
-    kinds = mapping.column(table, "f")
+    kinds = translate_column(table, mapping, "f")
     if len(names) > 1 or "delete" in kinds:
         for f in {*kinds} - {None}:
             mask = [each == f for each in kinds]

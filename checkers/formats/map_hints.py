@@ -24,6 +24,7 @@ from raftstorm.checkers.formats.field_map import (
 from raftstorm.checkers.formats.records import RETURNING
 from raftstorm.checkers.formats.table import Table, short_repr
 from raftstorm.checkers.formats.timestamps import clock_kind, to_nanoseconds
+from raftstorm.checkers.formats.translation import translate_column
 from raftstorm.checkers.history import READS, HistoryError
 
 MAX_LISTED: Final = 20
@@ -38,8 +39,10 @@ class Columns:
     def __init__(self, table: Table, mapping: FieldMap) -> None:
         self.table, self.mapping = table, mapping
         self._texts: dict[str | None, list[str]] = {}
-        self.invocations = [] if mapping.has_rows else [each == "invoke" for each in mapping.column(table, "type")]
-        kinds = mapping.column(table, "f")
+        self.invocations = (
+            [] if mapping.has_rows else [each == "invoke" for each in translate_column(table, mapping, "type")]
+        )
+        kinds = translate_column(table, mapping, "f")
         self.kinds: list[Any] = kinds if mapping.has_rows else [kinds[first] for first, _ in self._pairs]
         self.counts = Counter(self.kinds)
         self.is_register = self.counts.keys() <= REGISTER
@@ -259,7 +262,7 @@ def _likely_numbers(table: Table, guess: FieldMap) -> Iterator[str]:
 def _likely_process(table: Table, guess: FieldMap) -> Iterator[str]:
     """The process is the only field by which overlapping events pair up."""
     if "type" in guess.fields and "process" not in guess.fields and not guess.has_rows:
-        invocations = [each == "invoke" for each in guess.column(table, "type")]
+        invocations = [each == "invoke" for each in translate_column(table, guess, "type")]
         names = [name for name in (None, *guess.unused(table.columns)) if alternates(table.values(name), invocations)]
         if len(names) == 1 and names[0] is not None:
             yield f"process={names[0]}"

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from itertools import chain
+from itertools import chain, compress
 from operator import attrgetter
 from typing import Any, Final
 
@@ -19,6 +19,7 @@ from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.field_map import OUTCOME_CARRIERS, OUTCOMES, FieldMap
 from raftstorm.checkers.formats.table import Table
 from raftstorm.checkers.formats.timestamps import add_durations, to_nanoseconds
+from raftstorm.checkers.formats.translation import declared_meanings, marked_outcomes, translate_column
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.operations.operation import QUERIES
 
@@ -61,12 +62,21 @@ class Record(msgspec.Struct, gc=False):
 
 def to_records(table: Table, mapping: FieldMap) -> list[Record]:
     """Returns one record per row. Raises HistoryError for a value without a meaning."""
-    column = partial(mapping.column, table)
-    processes, indexes = (_identifiers(column(role)) for role in ("process", "index"))
-    types, names, values, keys, errors = map(column, ("type", "f", "value", "key", "error"))
-    times, pair_keys = convert_times(table, mapping, "time"), table.values("independent/key")
-    columns = (processes, types, names, values, keys, errors, indexes, times, column("output"), pair_keys)
-    records = [*map(Record, table.lines, *columns)]
+    column = partial(translate_column, table, mapping)
+    columns = (  # in the order of Record's fields
+        table.lines,
+        _identifiers(column("process")),
+        column("type"),
+        column("f"),
+        column("value"),
+        column("key"),
+        column("error"),
+        _identifiers(column("index")),
+        convert_times(table, mapping, "time"),
+        column("output"),
+        table.values("independent/key"),
+    )
+    records = list(map(Record, *columns))
     for name, extra_column in _extra_columns(table, mapping).items():
         _add_extra_field(records, name, extra_column)
     return records
@@ -85,10 +95,11 @@ def _add_extra_field(records: Sequence[Record], name: str, column: Sequence[Any]
 
 def _extra_columns(table: Table, mapping: FieldMap) -> dict[str, list[Any]]:
     """Returns the columns for `Record.extra`, with UNSET for a missing value."""
-    column = partial(mapping.column, table)
+    column = partial(translate_column, table, mapping)
     unmapped = (table.columns.keys() & NATIVE_FIELDS.keys()) - {*mapping.fields.values()}
     extras = {name: table.columns[name] for name in unmapped}
-    extras |= {role: [each or UNSET for each in column(role)] for role in mapping.fields.keys() & {"read", "final"}}
+    for role in mapping.fields.keys() & {"read", "final"}:
+        extras[role] = [meaning or UNSET for meaning in column(role)]
     if mapping.fields.keys() & {"offset", "rewind"}:
         rows = zip(_identifiers(column("offset")), column("rewind"), strict=True)
         extras["log_index"] = [0 if rewinds == "true" else offset for offset, rewinds in rows]
@@ -121,13 +132,14 @@ def convert_times(table: Table, mapping: FieldMap, *roles: str) -> list[int | No
     if len({*map(mapping.unit_ns, roles)}) > 1:
         names = " and ".join(repr(mapping.fields[role]) for role in roles)
         raise HistoryError(table.lines[0], f"{names} must have the same unit")
-    column = [*chain.from_iterable(mapping.column(table, role) for role in roles)]
+    column = [*chain.from_iterable(translate_column(table, mapping, role) for role in roles)]
+    lines = table.lines * len(roles)
+    unit_ns = mapping.unit_ns(roles[0])
     if not _has_missing_times(column):
-        return [*to_nanoseconds(column, table.lines * len(roles), mapping.unit_ns(roles[0]))]
-    column = [None if each in _NO_TIME else each for each in column]
-    lines = [line for line, each in zip(table.lines * len(roles), column, strict=True) if each is not None]
-    times = iter(to_nanoseconds([each for each in column if each is not None], lines, mapping.unit_ns(roles[0])))
-    return [None if each is None else next(times) for each in column]
+        return list(to_nanoseconds(column, lines, unit_ns))
+    has_time = [value not in _NO_TIME for value in column]
+    times = iter(to_nanoseconds(list(compress(column, has_time)), list(compress(lines, has_time)), unit_ns))
+    return [next(times) if is_present else None for is_present in has_time]
 
 
 def _has_missing_times(column: Sequence[Any]) -> bool:
@@ -143,8 +155,9 @@ def row_times(table: Table, mapping: FieldMap) -> tuple[list[int | None], list[i
         times = convert_times(table, mapping, "start", "end")
         return times[:count], times[count:]
     role, sign = ("start", 1) if "start" in mapping.fields else ("end", -1)
-    column, units = mapping.column(table, role), [mapping.unit_ns(role), mapping.unit_ns("duration")]
-    times, resolution = add_durations(column, mapping.column(table, "duration"), table.lines, units, sign)
+    column = translate_column(table, mapping, role)
+    units = [mapping.unit_ns(role), mapping.unit_ns("duration")]
+    times, resolution = add_durations(column, translate_column(table, mapping, "duration"), table.lines, units, sign)
     recorded, derived = times[:count], times[count:]
     if mapping.settings.get("round") == "down":
         _widen(derived, recorded, table.hashable(mapping.fields.get("process")), step=resolution, sign=sign)
@@ -152,71 +165,91 @@ def row_times(table: Table, mapping: FieldMap) -> tuple[list[int | None], list[i
 
 
 def _widen(derived: list[Any], recorded: Sequence[Any], processes: Sequence[Any], *, step: int, sign: int) -> None:
-    """Moves the `derived` times in place, so that each operation is a step longer but does not reach into the
-    neighboring operation of the same client. `sign` is 1 if the derived times are ends, and -1 if they are starts."""
-    # Ends grow toward the next operation, so the rows are then visited latest first, to know where that one starts.
-    neighbors: dict[Any, int] = {}
+    """Makes up for durations that were rounded down, by moving each `derived` time in place by up to `step`.
+
+    If `sign` is 1, the derived times are ends. An end moves later, but stays before the client's next start.
+    If `sign` is -1, they are starts. A start moves earlier, but stays after the client's previous end."""
+    limit_by_process: dict[Any, int] = {}  # that next start or previous end, which the loop has just visited
     for row in sorted(range(len(recorded)), key=recorded.__getitem__, reverse=sign > 0):
         process = processes[row]
         if derived[row] is not None:
             extension = step
-            if process in neighbors and (gap := sign * (neighbors[process] - derived[row])) >= 0:
-                extension = min(step, max(0, gap - 1))
+            if process in limit_by_process:
+                gap = sign * (limit_by_process[process] - derived[row])
+                if gap >= 0:  # otherwise the two operations overlap already
+                    extension = min(step, max(0, gap - 1))
             derived[row] = max(0, derived[row] + sign * extension)
         if process is not None:
-            neighbors[process] = recorded[row]
+            limit_by_process[process] = recorded[row]
 
 
-def find_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -> list[Any]:
-    """Returns each record's argument if it is not in `value`: its input, or the expected and new values of a cas.
+def extract_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -> list[Any]:
+    """Returns each record's argument from the fields `input`, `expected` and `new`, or None if they are empty.
 
     Clears the `value` of a cas if it only repeats the new value. Raises HistoryError."""
-    arguments = mapping.column(table, "input")
+    arguments = translate_column(table, mapping, "input")
     if mapping.fields.keys().isdisjoint(("expected", "new")):
         return arguments
-    olds, news = mapping.column(table, "expected"), mapping.column(table, "new")
-    for at, (record, old, new) in enumerate(zip(records, olds, news, strict=True)):
+    rows = zip(
+        records, translate_column(table, mapping, "expected"), translate_column(table, mapping, "new"), strict=True
+    )
+    for row, (record, expected, new) in enumerate(rows):
+        has_only_new = expected is None and arguments[row] is None and record.value is None
         if record.f == "cas" and "expected" in mapping.fields:
-            if mapping.fields.keys().isdisjoint(("new", "input", "value")):
-                raise HistoryError(record.line, "the cas has no 'new' field")
-            if "new" not in mapping.fields:
-                new = record.value if arguments[at] is None else arguments[at]
-            is_response = isinstance(record.value, bool) and record.type != "invoke" and not mapping.has_rows
-            arguments[at] = [old, new]
-            if record.value == new and not is_response:
-                record.value = None
-        elif record.f in ("write", "put") and old is None and arguments[at] is None and record.value is None:
-            arguments[at] = new
-        elif old is not None or new is not None:
-            name = mapping.fields["new" if old is None else "expected"]
-            raise HistoryError(record.line, f"{name!r} is valid only for a cas with an expected value")
+            arguments[row] = [expected, _extract_new_value(record, mapping, new, arguments[row])]
+        elif record.f in ("write", "put") and has_only_new:
+            arguments[row] = new
+        elif expected is not None or new is not None:
+            role = "new" if expected is None else "expected"
+            raise HistoryError(record.line, f"{mapping.fields[role]!r} is valid only for a cas with an expected value")
     return arguments
+
+
+def _extract_new_value(cas: Record, mapping: FieldMap, new: Any, input_value: Any) -> Any:
+    """Returns what a cas writes, from the field `new`, `input` or `value`, and clears a `value` that repeats it."""
+    if mapping.fields.keys().isdisjoint(("new", "input", "value")):
+        raise HistoryError(cas.line, "the cas has no 'new' field")
+    if "new" not in mapping.fields:
+        new = cas.value if input_value is None else input_value
+    value_is_response = isinstance(cas.value, bool) and cas.type != "invoke" and not mapping.has_rows
+    if cas.value == new and not value_is_response:
+        cas.value = None
+    return new
 
 
 def apply_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap) -> None:
     """Combines all fields that describe an outcome into each completion's type. Raises HistoryError on a conflict."""
-    declared = [each for role in OUTCOME_CARRIERS if (each := mapping.declared(table, role))]
-    has_outcomes = mapping.fields.keys() & {"status", "success", "unknown"} or marks_completions(mapping) or declared
-    if has_outcomes or not all(record.type for record in records):
-        _combine_outcomes(records, table, mapping, declared)
-    if mapping.marks:
-        for record, outcome in zip(records, mapping.marked(table), strict=True):
+    if not _types_are_outcomes(records, mapping):
+        _combine_outcomes(records, table, mapping)
+    if mapping.marks:  # entries such as cas:fail=won=no
+        for record, outcome in zip(records, marked_outcomes(table, mapping), strict=True):
             if outcome and record.type == "ok":
                 record.type = outcome
 
 
-def _combine_outcomes(
-    records: Sequence[Record], table: Table, mapping: FieldMap, declared: Sequence[Sequence[str | None]]
-) -> None:
-    """Sets the type of each completion from its status, flag and error.
+def _types_are_outcomes(records: Sequence[Record], mapping: FieldMap) -> bool:
+    """Returns True if every record has a type, and no other field has a say in the outcome."""
+    if mapping.fields.keys() & {"status", "success", "unknown"} or marks_completions(mapping):
+        return False
+    if any(mapping.scopes(role) for role in OUTCOME_CARRIERS):
+        return False
+    return all(record.type for record in records)
 
-    `declared` has a column for each role whose values --map gives an outcome, as in `error.fail=refused`. Such an
-    outcome replaces the status. If no field states the outcome, an error or a missing end makes it indeterminate."""
-    type_only_marks_end, has_rows = marks_completions(mapping), mapping.has_rows
-    statuses, flags, unknowns = (mapping.column(table, role) for role in ("status", "success", "unknown"))
+
+def _combine_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap) -> None:
+    """Sets the type of each completion by the first of these that applies:
+
+    1. A status or flag that means "no such key".
+    2. A field that says that the outcome is unknown.
+    3. The outcome that the status or the type states.
+    4. The operation is ok if it ended without an error, and otherwise indeterminate.
+
+    In cases 3 and 4, a false flag may still overturn an ok."""
+    type_only_marks_end = marks_completions(mapping)
+    has_rows = mapping.has_rows
+    statuses, flags, unknowns = (translate_column(table, mapping, role) for role in ("status", "success", "unknown"))
     file_states_success = "ok" in statuses or ("type" in mapping.fields and not type_only_marks_end)
-    for meanings in declared:
-        statuses = [old if new in (None, "ok", "null") else new for old, new in zip(statuses, meanings, strict=True)]
+    statuses = _with_declared_outcomes(statuses, table, mapping)
     for record, status, flag, unknown in zip(records, statuses, flags, unknowns, strict=True):
         if record.type == "invoke" or record.process == NEMESIS:
             continue
@@ -224,16 +257,27 @@ def _combine_outcomes(
             _apply_absence(record)
             continue
         stated = _stated_outcome(record, status, mapping, type_only_marks_end)
-        has_ended = record.time is not None or not has_rows
-        seems_ok = has_ended and (flag == "true" or not record.error)
-        if file_states_success and seems_ok and not stated:
+        outcome = stated or _implied_outcome(record, flag, is_row=has_rows)
+        if file_states_success and outcome == "ok" and not stated:
             raise HistoryError(record.line, "the outcome is empty, although other operations have one")
-        if unknown == "true" or flag == "unknown":
-            record.type = "info"
-        else:
-            record.type = stated or ("ok" if seems_ok else "info")
+        record.type = "info" if unknown == "true" or flag == "unknown" else outcome
         if flag == "false":
             _apply_false_flag(record, mapping, is_stated=bool(stated))
+
+
+def _with_declared_outcomes(statuses: list[str | None], table: Table, mapping: FieldMap) -> list[str | None]:
+    """Replaces the status of each row that an entry such as `error.fail=refused` matches."""
+    for role in OUTCOME_CARRIERS:
+        if mapping.scopes(role):
+            rows = zip(statuses, declared_meanings(table, mapping, role), strict=True)
+            statuses = [status if meaning in (None, "ok", "null") else meaning for status, meaning in rows]
+    return statuses
+
+
+def _implied_outcome(record: Record, flag: str | None, *, is_row: bool) -> str:
+    if is_row and record.time is None:
+        return "info"  # the operation never ended
+    return "ok" if flag == "true" or not record.error else "info"
 
 
 def _stated_outcome(record: Record, status: str | None, mapping: FieldMap, type_only_marks_end: bool) -> str | None:
@@ -273,7 +317,7 @@ def marks_completions(mapping: FieldMap) -> bool:
 def event_records(table: Table, mapping: FieldMap, *, order: str | None) -> list[Record]:
     """Returns the records of a file with one record per event, sorted by index if each has a distinct one."""
     records = to_records(table, mapping)
-    for record, argument in zip(records, find_arguments(records, table, mapping), strict=True):
+    for record, argument in zip(records, extract_arguments(records, table, mapping), strict=True):
         if record.type is None:
             raise HistoryError(record.line, "the event has no 'type' field")
         if argument is not None and record.type == "invoke":

@@ -11,9 +11,7 @@ The lists that `Columns` (map_hints.py) provides have one entry per operation. `
 `texts(name)` a field's values as text, and `informative` marks the *reads with results*, which returned something that
 was written. A *lenient* option is tried only if the history is invalid with the choice's first option.
 
-Throughout, `name` is the field under consideration. A `Group` is the operations of one kind that have the same value in
-that field. `sizes` counts each group's operations that seem successful, and `read_back` those whose argument some read
-returned.
+Throughout, `name` is the field under consideration.
 """
 
 from __future__ import annotations
@@ -25,34 +23,35 @@ from itertools import compress, pairwise, repeat
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.formats.choices import MAX_OUTCOMES, SAMPLE_SIZE, Choices, as_pattern
+from raftstorm.checkers.formats.failure_marks import (
+    NOT_OK,
+    Group,
+    GroupEvidence,
+    failure_options,
+    is_response,
+    names_operation,
+    unknown_outcome_options,
+)
 from raftstorm.checkers.formats.field_map import FLAGS, likely_meaning, normal_name, spelling
-from raftstorm.checkers.formats.map_hints import REGISTER, alternates, as_times
-from raftstorm.checkers.formats.records import CONDITIONAL, RETURNING, row_times
+from raftstorm.checkers.formats.map_hints import alternates, as_times
+from raftstorm.checkers.formats.records import row_times
 from raftstorm.checkers.formats.table import short_repr
 from raftstorm.checkers.history import Choice, Option
 from raftstorm.checkers.readings import MIN_EVIDENCE
 
-_NOT_OK: Final = ("fail", "info")
 _PLACES: Final = frozenset(
     ("node", "host", "hostname", "server", "replica", "endpoint", "addr", "zone", "region", "dc")
 )
 
 
-class Group(NamedTuple):
-    """The operations named `f` whose value in the field under consideration is `text`."""
-
-    f: str
-    text: str
-
-
 class _Mixing(NamedTuple):
-    """Counts of the reads for which the key's latest update had another value in the field under consideration."""
+    """Counts the reads like this one: a read of x has shard=a, but the latest update of x has shard=b."""
 
     total: int
     saw_other: int
-    """They returned that update, which suggests that the field is no part of the key."""
+    """The read returned the update in shard b, which suggests that `shard` is no part of the key."""
     saw_own: int
-    """They returned the latest update with their own value instead, which suggests that it is."""
+    """The read returned the latest update in shard a, which suggests that `shard` is part of the key."""
 
 
 def may_matter(values: Sequence[Any], *, keyed: bool) -> bool:
@@ -66,13 +65,7 @@ def may_matter(values: Sequence[Any], *, keyed: bool) -> bool:
 
 
 def _holds_outcomes(texts: set[str]) -> bool:
-    return any(likely_meaning(text) in _NOT_OK for text in texts) or (bool(texts) and texts <= {"", *FLAGS})
-
-
-def _is_response(groups: Collection[Group]) -> bool:
-    """Returns True if a field is constant except on updates that can be refused, so that it may be their response."""
-    on_unconditional = {group.text for group in groups if group.f not in (*CONDITIONAL, "acquire")}
-    return len(on_unconditional) == 1 and any(group.text not in on_unconditional for group in groups)
+    return any(likely_meaning(text) in NOT_OK for text in texts) or (bool(texts) and texts <= {"", *FLAGS})
 
 
 class UnusedFields(Choices):
@@ -88,12 +81,8 @@ class UnusedFields(Choices):
                     options += self._as_key(name)
                 options += self._as_process(name)
                 options += self._as_failure_mark(name)
-            if any(option.likeliest for option in options):
-                # `lenient` is relative to the first option, which is no longer to ignore the field.
-                options.sort(key=lambda option: not option.likeliest)
-                options = [option._replace(lenient=False) for option in options]
             if len(options) > 1:
-                yield Choice(f"the unused field {short_repr(name)}", options)
+                yield Choice(f"the unused field {short_repr(name)}", _likeliest_first(options))
 
     def _may_group_operations(self, name: str) -> bool:
         """Returns False for a field that is unique to each operation, or that follows from its other fields."""
@@ -104,8 +93,10 @@ class UnusedFields(Choices):
     def _is_duration(self, values: Sequence[Any]) -> bool:
         """Returns True if the values are the operations' durations in some unit, exactly or rounded."""
         values, starts, ends = (column[:SAMPLE_SIZE] for column in (values, self.role("start"), self.role("end")))
-        numbers = [float(each) for each in values if re.fullmatch(r"[\d.e-]+", str(each))] if as_times(values) else []
-        if len(numbers) != len(starts) or not as_times(starts) or not as_times(ends):
+        if not all(as_times(column) for column in (values, starts, ends)):
+            return False
+        numbers = [float(value) for value in values if re.fullmatch(r"[\d.e-]+", str(value))]
+        if len(numbers) != len(starts):
             return False
         times = as_times([*starts, *ends])  # converted together, so that they get the same unit
         durations = [end - start for start, end in zip(times, times[len(starts) :], strict=False)]
@@ -127,7 +118,7 @@ class UnusedFields(Choices):
         """Returns options if all values are words or codes for outcomes, and every read with a result says ok."""
         texts = self.texts(name)
         meanings = {text: likely_meaning(text) for text in sorted(set(texts))}
-        are_outcomes = set(meanings.values()) <= {"ok", "absent", *_NOT_OK} and meanings.keys().isdisjoint(FLAGS)
+        are_outcomes = set(meanings.values()) <= {"ok", "absent", *NOT_OK} and meanings.keys().isdisjoint(FLAGS)
         on_results = {meanings[text] for text in compress(texts, self.informative)}
         if self._has_status or not are_outcomes or on_results != {"ok"}:
             return []
@@ -143,25 +134,21 @@ class UnusedFields(Choices):
     def _as_failure_mark(self, name: str) -> Iterator[Option]:
         """Yields an option for each value that may mark failures, and for each that may be the only mark of success."""
         sizes = self._group_sizes(name, self._succeeded)
-        texts = sorted({group.text for group in sizes})
-        is_identifier = len(texts) == len(self.kinds) and all(re.search("[0-9]", text) for text in texts)
-        if len(texts) > MAX_OUTCOMES or (is_identifier and not _holds_outcomes({*texts})):
+        if self._is_identifier({group.text for group in sizes}):
             return
-        doubts_outcomes = not self._states_outcomes or self._contradicts_outcomes(name, sizes)
-        if not (doubts_outcomes or self._is_flag_of_updates(name) or _is_response(sizes)):
-            return
-        returned = set(compress(self.results, self.informative))
-        read_back = self._group_sizes(name, (argument in returned for argument in self.arguments))
-        suspects = self._suspects(name, sizes, read_back)
-        for text in texts:
-            failed = [group for group in suspects if group.text == text and _may_have_had_no_effect(group, read_back)]
-            if failed and likely_meaning(text) != "info":
-                meaning = f"{text or 'its absence'} marks operations without effect"
-                yield Option(_marks(name, "fail", failed), meaning, lenient=not doubts_outcomes)
-        if doubts_outcomes:
-            for unknown in self._unknown_outcomes(suspects, sizes):
-                values = " or ".join(dict.fromkeys(group.text or "its absence" for group in unknown))
-                yield Option(_marks(name, "info", unknown), f"{values} marks unknown outcomes", lenient=True)
+        if not self._states_outcomes or self._contradicts_outcomes(name, sizes):
+            evidence = self._group_evidence(name, sizes)
+            yield from failure_options(name, evidence, lenient=False)
+            yield from unknown_outcome_options(name, evidence)
+        elif self._is_flag_of_updates(name) or is_response(sizes):
+            yield from failure_options(name, self._group_evidence(name, sizes), lenient=True)
+
+    def _is_identifier(self, texts: set[str]) -> bool:
+        """Returns True if a field has too many values to be an outcome, or numbers the operations of a short file."""
+        if len(texts) > MAX_OUTCOMES:
+            return True
+        numbers_operations = len(texts) == len(self.kinds) and all(re.search("[0-9]", text) for text in texts)
+        return numbers_operations and not _holds_outcomes(texts)
 
     def _group_sizes(self, name: str, chosen: Iterable[bool]) -> Counter[Group]:
         """Counts the `chosen` operations by their name and their value in a field."""
@@ -170,11 +157,13 @@ class UnusedFields(Choices):
 
     def _contradicts_outcomes(self, name: str, groups: Collection[Group]) -> bool:
         """Returns True if a field suggests that some operations failed, although the file says that they succeeded."""
-        if any(likely_meaning(group.text) in _NOT_OK for group in groups):
+        if any(likely_meaning(group.text) in NOT_OK for group in groups):
             return True
         if any(re.search("[0-9]", group.text) for group in groups):  # it is a count, or the name of a node
             return False
-        return _is_response(groups) or (self.is_register and all(self._succeeded) and self._is_flag_of_updates(name))
+        if is_response(groups):
+            return True
+        return self.is_register and all(self._succeeded) and self._is_flag_of_updates(name)
 
     def _is_flag_of_updates(self, name: str) -> bool:
         """Returns True for a boolean field that varies, but not among the reads with results."""
@@ -182,91 +171,56 @@ class UnusedFields(Choices):
         is_varying_flag = len(set(texts)) > 1 and set(texts) <= {"", *FLAGS}
         return is_varying_flag and len(set(compress(texts, self.informative))) < 2
 
-    def _suspects(self, name: str, sizes: Counter[Group], read_back: Counter[Group]) -> list[Group]:
-        """Returns the groups that may not have succeeded."""
-        on_results = self._values_on_results(name)
-        # These updates sometimes have a value that no read with a result has. That value may be their mark of success,
-        # so on them even a value in `on_results` is suspect.
-        kinds_with_own_value = {group.f for group in sizes if group.text not in on_results and group.f not in RETURNING}
-
-        def is_suspect(group: Group) -> bool:
-            if likely_meaning(group.text) in _NOT_OK:
-                return True
-            if likely_meaning(group.text) == "ok" and group.text not in FLAGS:
-                return False
-            others_of_kind = sum(size for other, size in sizes.items() if other.f == group.f and other != group)
-            if not others_of_kind:  # all operations of this kind have the same value
-                return group.text not in on_results and self._may_all_have_failed(group, sizes, read_back)
-            if group.text not in on_results:
-                return True
-            is_evidently_ok = read_back[group] >= MIN_EVIDENCE and sizes[group] > others_of_kind
-            return group.f in kinds_with_own_value and not is_evidently_ok
-
-        return sorted(filter(is_suspect, sizes))
-
-    def _may_all_have_failed(self, group: Group, sizes: Counter[Group], read_back: Counter[Group]) -> bool:
-        """Returns True if a value that all operations of one kind share may be a failure, rather than their name."""
-        on_updates = {each.text for each in sizes if each.f not in RETURNING}
-        if group.f in RETURNING:  # all reads may have failed if their value is also one of several on updates
-            return len(on_updates) > 1 and group.text in on_updates
-        if group.f in CONDITIONAL and group.text in FLAGS and _is_response(sizes):
-            return True
-        may_be_response = len(on_updates) > 1 or group.text in FLAGS or (group.f == "cas" and bool(group.text))
-        return may_be_response and not read_back[group] and not _names_operation(group)
-
-    def _values_on_results(self, name: str) -> set[str]:
-        """Returns the field's values on reads with results. For a flag or a word, it returns none if those are few."""
+    def _group_evidence(self, name: str, sizes: Counter[Group]) -> GroupEvidence:
+        returned = set(compress(self.results, self.informative))
+        read_back = self._group_sizes(name, (argument in returned for argument in self.arguments))
         texts = self.texts(name)
-        is_word = all(text in FLAGS or text.isalpha() for text in set(texts))
-        return set() if self._has_few_results and is_word else set(compress(texts, self.informative))
-
-    @staticmethod
-    def _unknown_outcomes(suspects: Sequence[Group], sizes: Counter[Group]) -> Iterable[tuple[Group, ...]]:
-        """Returns the combinations of suspects whose outcome may be unknown.
-
-        Each leaves out the suspects with one value, which is taken to mean success, starting with the commonest."""
-        successes = [group.text for group, _ in sizes.most_common() if likely_meaning(group.text) not in _NOT_OK]
-        if len({group.text for group in sizes}) == 1 or not successes:
-            return [tuple(suspects)] if suspects else []
-        found = []
-        for success in successes:
-            remaining = tuple(group for group in suspects if group.text != success)
-            if remaining and remaining not in found:
-                found.append(remaining)
-        return found
+        if self._has_few_results and all(text in FLAGS or text.isalpha() for text in set(texts)):
+            return GroupEvidence(sizes, read_back, success_texts=set())  # a few reads do not show what a word means
+        return GroupEvidence(sizes, read_back, success_texts=set(compress(texts, self.informative)))
 
     # The field as a part of the key
 
     def _as_key(self, name: str) -> list[Option]:
-        """Returns an option if the field splits the operations of a key, unless reads keep seeing across the split."""
-        texts = self.texts(name)
-        split_keys = list(zip(self.keys, texts, strict=True))
+        """Returns an option if the field may name separate objects that share a key, as `shard` or `table` would."""
+        split_keys = list(zip(self.keys, self.texts(name), strict=True))
         if not self._splits_keys(name, split_keys):
             return []
-        starts = as_times(self.role("start")[:SAMPLE_SIZE]) or range(min(len(texts), SAMPLE_SIZE))
-        order = sorted(range(len(starts)), key=starts.__getitem__)  # a sample of the rows, by start time if possible
-        mixing = self._count_mixing(split_keys, order)
-        is_short = self._has_few_results if self.is_register else (len(texts) <= MIN_EVIDENCE)
-        numbers = as_times([texts[row] for row in order])
-        only_increases = bool(numbers) and numbers == sorted(numbers) and not is_short  # like a term or an epoch
-        min_saw_other = 2 if only_increases else MIN_EVIDENCE
+        rows = self._sample_in_time_order()
+        mixing = self._count_mixing(split_keys, rows)
+        min_saw_other = 2 if self._is_like_an_epoch(name, rows) else MIN_EVIDENCE
         if mixing.saw_other >= min_saw_other and mixing.saw_other > 2 * mixing.saw_own:
             return []  # reads keep returning updates that have another value in the field
-        needs_evidence = self._states_outcomes and not is_short  # a short file is too small to give evidence
-        if needs_evidence and self._is_one_shared_object(name, order):
+        needs_evidence = self._states_outcomes and not self._is_too_short_for_evidence()
+        if needs_evidence and self._is_one_shared_object(name, rows):
             return []
+        return [self._key_option(name, mixing, needs_evidence=needs_evidence)]
+
+    def _sample_in_time_order(self) -> list[int]:
+        """Returns the first rows, sorted by their start times if they have any."""
+        if starts := as_times(self.role("start")[:SAMPLE_SIZE]):
+            return sorted(range(len(starts)), key=starts.__getitem__)
+        return list(range(min(len(self.kinds), SAMPLE_SIZE)))
+
+    def _is_too_short_for_evidence(self) -> bool:
+        return self._has_few_results if self.is_register else len(self.kinds) <= MIN_EVIDENCE
+
+    def _is_like_an_epoch(self, name: str, rows: Sequence[int]) -> bool:
+        texts = self.texts(name)
+        numbers = as_times([texts[row] for row in rows])
+        return bool(numbers) and numbers == sorted(numbers) and not self._is_too_short_for_evidence()
+
+    def _key_option(self, name: str, mixing: _Mixing, *, needs_evidence: bool) -> Option:
         parts = (*self.mapping.key_fields, name)
-        # If many reads follow updates with another value in the field, and the history is valid without the split,
-        # then the field is no part of the key. In a register, those reads must also have returned the updates.
-        is_well_mixed = (mixing.saw_other if self.is_register else mixing.total) >= MIN_EVIDENCE
+        # A history that is valid although many reads cross the split shows that the field is no part of the key.
+        crossing_reads = mixing.saw_other if self.is_register else mixing.total
         min_saw_own = 2 if needs_evidence else 1
-        option = Option(
+        return Option(
             entries=tuple(f"key={part}" for part in parts),
             meaning="it is part of the key" if len(parts) > 1 else "it is the key",
-            lenient=needs_evidence or is_well_mixed,
+            lenient=needs_evidence or crossing_reads >= MIN_EVIDENCE,
             likeliest=mixing.saw_own >= min_saw_own and mixing.saw_own > 4 * mixing.saw_other,
         )
-        return [option]
 
     def _splits_keys(self, name: str, split_keys: Sequence[tuple[Any, str]]) -> bool:
         """Returns True if a field divides some key's operations in a way that could name separate objects."""
@@ -281,27 +235,18 @@ class UnusedFields(Choices):
     def _describes_kind(self, name: str) -> bool:
         """Returns True if a field follows from the operation. In a short file, its values must also name operations."""
         groups = self._group_sizes(name, repeat(True))
-        return len(groups) == len(self.counts) and (all(map(_names_operation, groups)) or not self._has_few_results)
+        return len(groups) == len(self.counts) and (all(map(names_operation, groups)) or not self._has_few_results)
 
-    def _count_mixing(self, split_keys: Sequence[tuple[Any, str]], order: Iterable[int]) -> _Mixing:
-        """Counts how reads relate to updates with other values in the field, going through the rows in `order`.
-
-        `split_keys` has each row's key and its value in the field."""
-        update_of_key: dict[Any, int] = {}
-        update_of_split_key: dict[tuple[Any, str], int] = {}
+    def _count_mixing(self, split_keys: Sequence[tuple[Any, str]], rows: Iterable[int]) -> _Mixing:
+        """`split_keys` has each row's key and its value in the field."""
         total = saw_other = saw_own = 0
         has_reads = not all(self.is_update)
         added = set(zip(split_keys, self.arguments, strict=True)) if "add" in self.counts else set()
-        for row in order:
-            own_update = update_of_split_key.get(split_keys[row])
-            latest_update = update_of_key.get(self.keys[row])
-            if self.is_update[row]:
-                update_of_split_key[split_keys[row]] = update_of_key[self.keys[row]] = row
-            if latest_update is None or latest_update == own_update:
-                continue  # the split would not change which update precedes this row
+        for row, latest_update, own_update in self._rows_across_split(split_keys, rows):
             if self.informative[row] or not has_reads:  # in a file without reads, every operation counts
                 total += 1
-            result, latest_argument = self.results[row], self.arguments[update_of_key[self.keys[row]]]
+            result = self.results[row]
+            latest_argument = self.arguments[latest_update]
             if self.informative[row] and self.is_register:
                 is_own = own_update is not None and result == self.arguments[own_update]
                 if result == latest_argument and not is_own:
@@ -311,6 +256,23 @@ class UnusedFields(Choices):
             elif added and (split_keys[row], latest_argument) not in added and _is_listed(latest_argument, result):
                 saw_other += 1  # a read of a set lists an element that was added only under another value
         return _Mixing(total, saw_other, saw_own)
+
+    def _rows_across_split(
+        self, split_keys: Sequence[tuple[Any, str]], rows: Iterable[int]
+    ) -> Iterator[tuple[int, int, int | None]]:
+        """Yields each row whose previous update would change if the keys were split.
+
+        With the row come the latest update of its key, which may be the row itself, and the previous update of its
+        split key."""
+        update_of_key: dict[Any, int] = {}
+        update_of_split_key: dict[tuple[Any, str], int] = {}
+        for row in rows:
+            own_update = update_of_split_key.get(split_keys[row])
+            would_change = update_of_key.get(self.keys[row]) != own_update
+            if self.is_update[row]:
+                update_of_split_key[split_keys[row]] = update_of_key[self.keys[row]] = row
+            if would_change:
+                yield row, update_of_key[self.keys[row]], own_update
 
     def _is_one_shared_object(self, name: str, order: Sequence[int]) -> bool:
         """Returns True if operations with different values in a field share a lock, a source of ids or a rising number.
@@ -383,21 +345,14 @@ class UnusedFields(Choices):
                 yield Option((f"time={name}",), "it is the time")
 
 
-def _may_have_had_no_effect(group: Group, read_back: Counter[Group]) -> bool:
-    """Returns True for updates whose values reads seldom returned, or whose field says outright that they failed."""
-    return group.f not in RETURNING and (read_back[group] < MIN_EVIDENCE or likely_meaning(group.text) == "fail")
-
-
-def _names_operation(group: Group) -> bool:
-    """Returns True if a value is another name for the operation, such as "w" or "/write"."""
-    return group.text == str(group.f)[:1] or group.text.lstrip("/").startswith((str(group.f), *REGISTER))
+def _likeliest_first(options: list[Option]) -> list[Option]:
+    if not any(option.likeliest for option in options):
+        return options
+    # `lenient` is relative to the first option, which is no longer to ignore the field.
+    ordered = sorted(options, key=lambda option: option.likeliest, reverse=True)
+    return [option._replace(lenient=False) for option in ordered]
 
 
 def _is_listed(element: Any, result: Any) -> bool:
     """Returns True if a read's list contains an element. `Columns` provides a list as its text."""
     return isinstance(result, str) and repr(element) in result[1:-1].split(", ")
-
-
-def _marks(name: str, outcome: str, groups: Iterable[Group]) -> tuple[str, ...]:
-    """Returns the --map entries that give these groups an outcome."""
-    return tuple(f"{group.f}:{outcome}={name}={as_pattern(group.text)}" for group in groups)
