@@ -1,6 +1,6 @@
 """The list-append and rw-register checkers. Both take the same steps:
 
-1. If a value is written twice, drop the steps that would leave a read's writer unclear (`reduce_repeats`).
+1. If a value is written twice, drop the steps that would leave a read's writer unclear (repeated_writes.py).
 2. Infer the order of each key's versions, and find the anomalies that are not cycles. Build the dependency graph.
 3. Search the graph for cycles, and compare all anomalies with the expected isolation level (`_decide`).
 4. If none violates it, try to prove the level with the algorithms in exact/ (`prove`).
@@ -13,7 +13,7 @@ exact proof is missing.
 from __future__ import annotations
 
 import shlex
-from collections.abc import Collection, Hashable, Sequence
+from collections.abc import Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -23,7 +23,6 @@ import msgspec
 import numpy as np
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
-from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.isolation_levels import (
     canonical_model,
     implies,
@@ -33,7 +32,6 @@ from raftstorm.checkers.isolation_levels import (
     strongest,
     weakest,
 )
-from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.transactions import (
     list_edges,
     list_findings,
@@ -50,7 +48,8 @@ from raftstorm.checkers.transactions.findings import AnomalyCount
 from raftstorm.checkers.transactions.graph import Edges
 from raftstorm.checkers.transactions.list_version_order import Lists
 from raftstorm.checkers.transactions.register_version_order import Registers
-from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, OK, Table, tabulate
+from raftstorm.checkers.transactions.repeated_writes import reduce_repeats
+from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, OK, Table, tabulate
 from raftstorm.checkers.verdict import NOT_PROVEN, Anomaly, Result, Verdict
 
 Versions: TypeAlias = Lists | Registers
@@ -71,7 +70,8 @@ class ListAppend:
     def check(self, recording: Recording, budget: Budget) -> Result:
         """Checks the history. Raises ModelMismatch for unsupported operations and ValueError for an unknown level."""
         expected = canonical_model(self.expected)
-        lists, dropped_reads = Lists(tabulate(recording.history.operations, "append")), None
+        lists = Lists(tabulate(recording.history.operations, "append"))
+        dropped_reads = None
         if lists.writers.repeated:
             table, dropped_reads = reduce_repeats(
                 lists.table, lists=True, initial=None, dirty_reads=_allows_dirty_reads(expected)
@@ -104,17 +104,25 @@ class RwRegister:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         """Checks the history. Raises ModelMismatch for unsupported operations and ValueError for an unknown level."""
-        expected, initial = canonical_model(self.expected), self.initial
-        registers, dropped_reads = Registers(tabulate(recording.history.operations, "w"), initial), None
+        expected = canonical_model(self.expected)
+        registers = Registers(tabulate(recording.history.operations, "w"), self.initial)
+        dropped_reads = None
         if registers.repeated:
             table, dropped_reads = reduce_repeats(
-                registers.table, lists=False, initial=initial, dirty_reads=_allows_dirty_reads(expected)
+                registers.table, lists=False, initial=self.initial, dirty_reads=_allows_dirty_reads(expected)
             )
-            registers = Registers(table, initial)
+            registers = Registers(table, self.initial)
         budget.spend()
-        by_process, by_realtime = self.sequential_keys is not False, self.linearizable_keys is not False
+        result = _result(self, expected, self._analyze(registers, expected, dropped_reads, budget), budget)
+        if hint := _initial_value_hint(registers):
+            result.details["remark"] = hint
+        return result
+
+    def _analyze(self, registers: Registers, expected: str, dropped_reads: str | None, budget: Budget) -> _Analysis:
         findings = register_findings.find(registers)
         budget.spend()
+        by_process = self.sequential_keys is not False
+        by_realtime = self.linearizable_keys is not False
         edges = Edges(registers.table.size)
         register_edges.add_edges(edges, registers, by_process=by_process, by_realtime=by_realtime)
         orders = ["initial state", "writes follow reads", "other reads of the transaction"]
@@ -125,11 +133,7 @@ class RwRegister:
         explain_edge = partial(register_edges.explain_edge, registers)
         lacks_order = _lacks_required_order(expected, by_process=by_process, by_realtime=by_realtime)
         unproven_reason = "sequential_keys or linearizable_keys is off" if lacks_order else None
-        analysis = _Analysis(registers, findings, edges, explain_edge, orders, dropped_reads, unproven_reason)
-        result = _result(self, expected, analysis, budget)
-        if hint := _initial_value_hint(registers):
-            result.details["remark"] = hint
-        return result
+        return _Analysis(registers, findings, edges, explain_edge, orders, dropped_reads, unproven_reason)
 
 
 def _lacks_required_order(level: str, *, by_process: bool, by_realtime: bool) -> bool:
@@ -145,8 +149,10 @@ def _allows_dirty_reads(level: str) -> bool:
 
 def _initial_value_hint(registers: Registers) -> str | None:
     """Suggests --initial if no read returns the initial value and all unwritten values are the same."""
-    unwritten = registers.reads[registers.writer < 0].tolist()
-    values = set() if registers.initial.any() else {fmt.value(registers.table.steps[at][2]) for at in unwritten}
+    if registers.initial.any():
+        return None
+    reads_without_writer = registers.reads[registers.writer < 0].tolist()
+    values = {fmt.value(registers.table.value_of(step)) for step in reads_without_writer}
     if len(values) != 1:
         return None
     [value] = values
@@ -169,7 +175,7 @@ class _Analysis:
     """A reason not to attempt a proof."""
 
 
-@dataclass(frozen=True)
+@dataclass
 class _Decision:
     """Whether a history satisfies the expected level."""
 
@@ -185,73 +191,106 @@ class _Decision:
     unproven_reason: str | None
     """Why a valid verdict is not a proof."""
 
+    @property
+    def verdict(self) -> Verdict:
+        if self.violations:
+            return Verdict.INVALID
+        return Verdict.UNKNOWN if self.unknown_reasons else Verdict.VALID
+
+    @property
+    def is_unproven_pass(self) -> bool:
+        return self.verdict is Verdict.VALID and self.unproven_reason is not None
+
+    @property
+    def is_unqualified_pass(self) -> bool:
+        return self.verdict is Verdict.VALID and self.unproven_reason is None
+
+    def add_proof(self, proof: Proof) -> None:
+        self.unproven_reason = proof.gap
+        if proof.unfinished:
+            self.unknown_reasons.append(proof.unfinished)
+        if proof.counterexample is not None:
+            self.violations.append(proof.counterexample)
+            self.counts[proof.counterexample.kind] = 1
+            self.possible.add(proof.counterexample.kind)
+
 
 def _decide(expected: str, analysis: _Analysis, budget: Budget) -> _Decision:
     """Searches the graph for cycles and, if it allows the expected level, tries to prove that level."""
-    versions, table = analysis.versions, analysis.versions.table
-    cycles = find(analysis.edges, table, versions.happened, budget)
-    counts = {found.kind: found.count for found in analysis.findings} | cycles.count
-    anomalies = [anomaly for found in analysis.findings for anomaly in found.examples]
-    anomalies += [explain(each, table, analysis.explain_edge) for group in cycles.examples.values() for each in group]
-    violations = [anomaly for anomaly in anomalies if expected in ruled_out([anomaly.kind])]
-    allowed = [anomaly for anomaly in anomalies if expected not in ruled_out([anomaly.kind])]
-
-    unknown_reasons = _undecided_reasons(expected, counts, cycles.incomplete)
-    unproven_reason = analysis.unproven_reason
-    if not (violations or unknown_reasons or unproven_reason):
-        proof = prove(expected, versions, {*counts, *cycles.incomplete}, budget)
-        unproven_reason = proof.gap
-        if proof.unfinished:
-            unknown_reasons.append(proof.unfinished)
-        if proof.counterexample is not None:
-            violations.append(proof.counterexample)
-            counts[proof.counterexample.kind] = 1
-
-    if unproven_reason is None and table.conditional:
-        unproven_reason = f"the conditions of {table.conditional:,} committed transactions were not evaluated"
-    if unproven_reason and not (violations or unknown_reasons):
-        budget.spend()  # if the time ran out, the verdict is unknown: the proof might have found a violation
+    decision = _decide_from_graph(expected, analysis, budget)
+    if decision.is_unqualified_pass:
+        decision.add_proof(prove(expected, analysis.versions, decision.possible, budget))
+    conditional = analysis.versions.table.conditional
+    if decision.is_unqualified_pass and conditional:
+        decision.unproven_reason = f"the conditions of {conditional:,} committed transactions were not evaluated"
+    if decision.is_unproven_pass:
+        budget.spend()  # raises if the time ran out, because the proof might then have found a violation
     if analysis.dropped_reads:
-        unknown_reasons.append(analysis.dropped_reads)
-    possible = {*counts, *cycles.incomplete}
-    return _Decision(violations, allowed, counts, possible, unknown_reasons, unproven_reason)
+        decision.unknown_reasons.append(analysis.dropped_reads)
+    return decision
+
+
+def _decide_from_graph(expected: str, analysis: _Analysis, budget: Budget) -> _Decision:
+    table = analysis.versions.table
+    cycles = find(analysis.edges, table, analysis.versions.happened, budget)
+    counts = {finding.kind: finding.count for finding in analysis.findings} | cycles.count
+    anomalies = [anomaly for finding in analysis.findings for anomaly in finding.examples]
+    for examples in cycles.examples.values():
+        anomalies += [explain(cycle, table, analysis.explain_edge) for cycle in examples]
+    return _Decision(
+        violations=[anomaly for anomaly in anomalies if expected in ruled_out([anomaly.kind])],
+        allowed=[anomaly for anomaly in anomalies if expected not in ruled_out([anomaly.kind])],
+        counts=counts,
+        possible={*counts, *cycles.incomplete},
+        unknown_reasons=_undecided_reasons(expected, counts, cycles.incomplete),
+        unproven_reason=analysis.unproven_reason,
+    )
 
 
 def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis, budget: Budget) -> Result:
     decision = _decide(expected, analysis, budget)
-    versions, table, counts = analysis.versions, analysis.versions.table, decision.counts
-    verdict = Verdict.UNKNOWN if decision.unknown_reasons else Verdict.VALID
-    if decision.violations:
-        verdict = Verdict.INVALID
-    unproven = verdict is Verdict.VALID and decision.unproven_reason is not None
-    method = f"{NOT_PROVEN}: {decision.unproven_reason};" if unproven else "dependency graph and version orders,"
-    details = {
+    details = _details(expected, analysis, decision)
+    if checker.find_strongest:
+        details["held"] = _levels_that_hold(expected, analysis, decision, budget)
+        details["held_proven"] = True
+    if decision.is_unproven_pass:
+        algorithm = f"{NOT_PROVEN}: {decision.unproven_reason}; checked against {expected}"
+    else:
+        algorithm = f"dependency graph and version orders, checked against {expected}"
+    return Result(
+        checker=checker.name,
+        verdict=decision.verdict,
+        anomalies=decision.violations,
+        reason="; ".join(decision.unknown_reasons) if decision.verdict is Verdict.UNKNOWN else None,
+        algorithm=algorithm + _summarize_anomalies(decision.counts),
+        operations=analysis.versions.table.size,
+        details=details,
+    )
+
+
+def _details(expected: str, analysis: _Analysis, decision: _Decision) -> dict[str, Any]:
+    table = analysis.versions.table
+    verb = "are" if expected.endswith("serializable") else "satisfy"
+    return {
         "promised": expected,
-        "promise": f"Transactions {'are' if expected.endswith('serializable') else 'satisfy'} {expected}.",
-        "proven": verdict is not Verdict.UNKNOWN and not unproven,
-        "anomalies": counts,
-        "ruled_out": sorted(ruled_out(counts)),
-        "weakest_ruled_out": sorted(weakest(ruled_out(counts))),
-        "strongest_not_ruled_out": sorted(not_ruled_out(counts)),
+        "promise": f"Transactions {verb} {expected}.",
+        "proven": decision.verdict is Verdict.INVALID or decision.is_unqualified_pass,
+        "anomalies": decision.counts,
+        "ruled_out": sorted(ruled_out(decision.counts)),
+        "weakest_ruled_out": sorted(weakest(ruled_out(decision.counts))),
+        "strongest_not_ruled_out": sorted(not_ruled_out(decision.counts)),
         "beside": [msgspec.to_builtins(anomaly) for anomaly in decision.allowed],
         "orders_of_versions": list(analysis.orders),
         "transactions": _outcomes(table),
-        "unknown_that_happened": int((versions.happened & (table.outcome == INFO)).sum()),
+        "unknown_that_happened": int((analysis.versions.happened & (table.outcome == INFO)).sum()),
     }
-    if checker.find_strongest:
-        proven = [expected] if verdict is Verdict.VALID and not unproven else []
-        provable = not (analysis.dropped_reads or analysis.unproven_reason or table.conditional)
-        details["held"] = strongest_proven(versions, decision.possible, proven, budget) if provable else []
-        details["held_proven"] = True
-    return Result(
-        checker=checker.name,
-        verdict=verdict,
-        anomalies=decision.violations,
-        reason="; ".join(decision.unknown_reasons) if verdict is Verdict.UNKNOWN else None,
-        algorithm=f"{method} checked against {expected}{_summarize_anomalies(counts)}",
-        operations=table.size,
-        details=details,
-    )
+
+
+def _levels_that_hold(expected: str, analysis: _Analysis, decision: _Decision, budget: Budget) -> list[str]:
+    if analysis.dropped_reads or analysis.unproven_reason or analysis.versions.table.conditional:
+        return []  # part of the history was not analyzed, so nothing can be proven
+    proven = [expected] if decision.is_unqualified_pass else []
+    return strongest_proven(analysis.versions, decision.possible, proven, budget)
 
 
 def _outcomes(table: Table) -> dict[str, int]:
@@ -318,7 +357,8 @@ def strongest_proven(
     held = {*proven, *_decided_by_graph(versions)} - excluded
     problem = None
     for name in reversed([*LEVELS]):
-        if budget.seconds_left() > 0 and name not in excluded and not any(implies(each, name) for each in held):
+        is_decided = name in excluded or any(implies(level, name) for level in held)
+        if budget.seconds_left() > 0 and not is_decided:
             problem = problem or build_problem(versions)
             with suppress(OutOfTime):
                 if refute(problem, LEVELS[name], budget) is None:
@@ -337,54 +377,3 @@ def _decided_by_graph(versions: Lists | Registers) -> list[str]:
     if isinstance(versions, Lists):
         return [*levels, "serializable", "strong-session-serializable", "strict-serializable"]
     return [*levels, *(f"{prefix}read-uncommitted" for prefix in prefixes)]
-
-
-def reduce_repeats(table: Table, *, lists: bool, initial: Any, dirty_reads: bool) -> tuple[Table, str | None]:
-    """Returns a table in which every read identifies its writer, and a description of the dropped reads, if any.
-
-    - An aborted write is dropped if another transaction may have committed the same value. Unless the level allows
-      `dirty_reads`, only that transaction can be the source of a read, so nothing is lost.
-    - A read is dropped if it returns a value that still has several possible sources. What remains satisfies every
-      level that the whole history does, so its anomalies are real. Their absence proves nothing."""
-    keys, aborted = table.key.tolist(), (table.outcome[table.txn] == FAIL).tolist()
-    sources: dict[tuple[int, Hashable], list[int]] = {}  # the steps that write each value to each key
-    if not lists:  # NOWHERE stands for the initial state
-        sources = {(key, canonical(initial)): [NOWHERE] for key in range(len(table.keys))}
-    for step in table.write_steps.tolist():
-        sources.setdefault((keys[step], canonical(table.steps[step][2])), []).append(step)
-
-    keep = np.ones(len(keys), bool)
-    ambiguous: dict[tuple[int, Hashable], list[int]] = {}
-    for version, steps in sources.items():
-        if len(steps) > 1:
-            possible = [step for step in steps if dirty_reads or step == NOWHERE or not aborted[step]]
-            kept = possible or steps[:1]  # if all were aborted, keep one, so that a read of it shows as an aborted read
-            keep[list(set(steps) - set(kept))] = False
-            if len(possible) > 1:
-                ambiguous[version] = possible
-    if not ambiguous:
-        return table.select(keep), None
-
-    dropped: list[list[int]] = []  # the possible sources of each dropped read
-    for step in table.ok_reads.tolist():
-        result = table.steps[step][2]
-        values_read = (result or ()) if lists else [result]
-        for value in values_read:
-            if writers := ambiguous.get((keys[step], canonical(value))):
-                keep[step] = False
-                dropped.append(writers)
-                break
-    description = _describe_ambiguity(table, dropped[0], len(dropped)) if dropped else None
-    return table.select(keep), description
-
-
-def _describe_ambiguity(table: Table, writers: list[int], reads: int) -> str:
-    _, key, value = table.steps[writers[1]]  # the first may be NOWHERE, which has no step
-    first, second = (table.invoked[table.txn[step]] for step in writers[:2])
-    how = f"is written twice (events {first} and {second})"
-    if writers[0] == NOWHERE:
-        how = f"is both the initial value and written (event {second})"
-    return (
-        f"{fmt.value(value)} of key {fmt.name(key)} {how}, so reads cannot identify the writer; "
-        f"{plural(reads, 'read')} of such values could not be checked, and the rest has no anomaly"
-    )

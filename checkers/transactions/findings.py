@@ -21,6 +21,7 @@ MAX_DESCRIBED: Final = 8
 """The maximum number of anomalies described per kind."""
 
 Steps: TypeAlias = Sequence[Sequence[Any]]
+"""The steps of one transaction, each ["r", key, result], ["w", key, value] or ["append", key, element]."""
 
 
 @dataclass(frozen=True)
@@ -70,44 +71,57 @@ def nodes(operations: Sequence[Operation]) -> list[dict[str, Any]]:
 
 def internal_of_lists(steps: Steps) -> tuple[int, str] | None:
     """Returns the index of the first read that contradicts an earlier step, and the list that it should have seen."""
-    known: dict[Hashable, list[Any]] = {}  # how each list must end
-    was_read: set[Hashable] = set()  # the keys whose whole list is known
-    for index, (f, key, value) in enumerate(steps):
-        name = canonical(key)
-        expected = known.get(name, [])
+    last_read: dict[Hashable, list[Any]] = {}
+    appended_since_read: dict[Hashable, list[Any]] = {}
+    for index, (f, raw_key, value) in enumerate(steps):
+        key = canonical(raw_key)
         if f == "append":
-            known[name] = [*expected, value]
+            appended_since_read.setdefault(key, []).append(value)
             continue
-        read = list(value or [])
-        suffix = read[max(0, len(read) - len(expected)) :]
-        compared = read if name in was_read else suffix
-        if canonical(compared) != canonical(expected):
-            shown = expected if name in was_read else ["...", *expected]
-            return index, f"[{' '.join(map(str, shown))}]"
-        known[name] = read
-        was_read.add(name)
+        result = list(value or [])
+        appended = appended_since_read.pop(key, [])
+        if key in last_read:
+            expected = last_read[key] + appended
+            if canonical(result) != canonical(expected):
+                return index, _list_text(expected)
+        elif appended and canonical(result[-len(appended) :]) != canonical(appended):
+            return index, _list_text(["...", *appended])  # before the first read, only the list's end is known
+        last_read[key] = result
     return None
+
+
+def _list_text(elements: Iterable[Any]) -> str:
+    return f"[{' '.join(map(str, elements))}]"
 
 
 def internal_of_registers(steps: Steps) -> tuple[int, Any] | None:
     """Returns the index of the first read that contradicts an earlier step, and the value that it should have seen."""
-    known: dict[Hashable, Any] = {}  # the value that the transaction last read from or wrote to each key
-    for index, (f, key, value) in enumerate(steps):
-        name = canonical(key)
-        if f == "r" and name in known and canonical(known[name]) != canonical(value):
-            return index, known[name]
-        known[name] = value
+    last_value: dict[Hashable, Any] = {}
+    for index, (f, raw_key, value) in enumerate(steps):
+        key = canonical(raw_key)
+        if f == "r" and key in last_value and canonical(last_value[key]) != canonical(value):
+            return index, last_value[key]
+        last_value[key] = value
     return None
 
 
 def future_read(steps: Steps) -> tuple[int, int] | None:
     """Returns the indexes of a read and of the later write whose value it returned, if any."""
-    for write, (f, key, written) in enumerate(steps):
+    reads = []
+    for index, (f, _, _) in enumerate(steps):
         if f == "r":
+            reads.append(index)
             continue
-        for read, (earlier_f, earlier_key, result) in enumerate(steps[:write]):
-            reads_key = earlier_f == "r" and canonical(earlier_key) == canonical(key)
-            seen = result if f == "append" and isinstance(result, list | tuple) else [result]
-            if reads_key and canonical(written) in map(canonical, seen):
-                return read, write
+        for read in reads:
+            if _observes(steps[read], steps[index]):
+                return read, index
     return None
+
+
+def _observes(read: Sequence[Any], write: Sequence[Any]) -> bool:
+    _, read_key, result = read
+    f, write_key, value = write
+    if canonical(read_key) != canonical(write_key):
+        return False
+    values_read = result if f == "append" and isinstance(result, list | tuple) else [result]
+    return canonical(value) in map(canonical, values_read)

@@ -13,8 +13,14 @@
 
 Each function selects the anomalies of one kind with array operations, and describes only the first few. A *step* is an
 index into the arrays of `Table` (transaction_table.py), and a *read* one into those of `Lists` (list_version_order.py).
-A read `agrees` if it is a prefix of its key's `longest` read, and `common` is the length of the prefix that the two
-share. A key is `clean` if all its reads agree and have no duplicates, and `trusted` is the length up to which they do.
+The main arrays of `Lists` are:
+
+    longest[key]     the key's longest read, which gives the order of its elements
+    agrees[read]     whether the read is a prefix of the longest read
+    common[read]     the length of the prefix that the two share
+    position[step]   where an append's element is in the list, or a negative number if no read shows it
+    clean[key]       whether all reads agree and have no duplicates
+    trusted[key]     the length up to which they do
 """
 
 from __future__ import annotations
@@ -33,7 +39,7 @@ from raftstorm.checkers.transactions.findings import (
     internal_of_lists,
 )
 from raftstorm.checkers.transactions.list_version_order import Lists
-from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, OK, Bools, Integers
+from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, Bools, Integers, Table
 
 
 def find(lists: Lists) -> list[AnomalyCount]:
@@ -76,7 +82,7 @@ def _incompatible(lists: Lists) -> list[AnomalyCount]:
 
 def _describe_divergence(lists: Lists, read: int) -> Example:
     longest = int(lists.longest[lists.key[read]])
-    txns = list(dict.fromkeys([lists.txn[read], lists.txn[longest]]))
+    txns = list(dict.fromkeys([lists.txn[read], lists.txn[longest]]))  # one transaction may have made both reads
     first, second = (fmt.read_around(lists.shown(each), int(lists.common[read])) for each in (read, longest))
     text = f"T1 read {_key(lists, read)} as {first}, and T{len(txns)} as {second}: neither is a prefix of the other"
     return Example(text, txns, _raw_key(lists, read))
@@ -87,7 +93,8 @@ def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
 
     The read shows the second append, and either lacks the first or shows it later."""
     table = lists.table
-    appends = table.by_key[table.writes[table.by_key] & lists.happened[table.txn[table.by_key]]]
+    is_committed_append = table.writes & lists.happened[table.txn]
+    appends = table.by_key[is_committed_append[table.by_key]]  # sorted by transaction and key
     first, second = appends[:-1], appends[1:]
     are_consecutive = table.txn_key[first] == table.txn_key[second]
     second_was_read = (lists.position[second] >= 0) & lists.clean[table.key[first]]
@@ -99,7 +106,7 @@ def _reordered_appends(lists: Lists) -> list[tuple[int, int]]:
 def _describe_reordering(lists: Lists, first: int, second: int) -> Example:
     table, read = lists.table, lists.reader_of(second)
     txns = list(dict.fromkeys([table.txn[first], lists.txn[read]]))
-    earlier, later = (fmt.value(table.steps[step][2]) for step in (first, second))
+    earlier, later = fmt.value(table.value_of(first)), fmt.value(table.value_of(second))
     text = (
         f"T1 appended {earlier} and then {later} to {_key(lists, read)}, but T{len(txns)} read "
         f"{fmt.read_around(lists.shown(read), int(lists.position[second]))}, "
@@ -110,25 +117,35 @@ def _describe_reordering(lists: Lists, first: int, second: int) -> Example:
 
 def _aborted(lists: Lists) -> list[AnomalyCount]:
     """Reports every read that contains an element of a failed transaction."""
-    table = lists.table
-    failed = np.flatnonzero((lists.element_writer >= 0) & (table.outcome[table.txn[lists.element_writer]] == FAIL))
-    readers = lists.element_read[failed]
-    # `lists` has the elements only of each key's longest read, and of the reads that diverge from it. Any other read
-    # contains a failed element if its common prefix with the longest read includes the first one.
-    in_longest = readers == lists.longest[lists.key[readers]]
-    first_failed_position = np.full(len(table.keys), len(lists.elements))  # by key; beyond any list if none failed
-    np.minimum.at(first_failed_position, lists.key[readers[in_longest]], lists.element_position[failed[in_longest]])
-    contains_failed = lists.common > first_failed_position[lists.key]
-    contains_failed[readers] = True
+    # The `element_` arrays cover only each key's longest read, and the reads that diverge from it. Any other read
+    # contains a failed element if the prefix that it shares with the longest read does.
+    failed_elements = np.flatnonzero(_is_failed_append(lists.table, lists.element_writer))
+    contains_failed = lists.common > _first_position_in_longest(lists, failed_elements)[lists.key]
+    contains_failed[lists.element_read[failed_elements]] = True
     reads = np.flatnonzero(contains_failed)
-    return finding(table, "G1a", len(reads), map(partial(_describe_aborted, lists), reads))
+    return finding(lists.table, "G1a", len(reads), map(partial(_describe_aborted, lists), reads))
+
+
+def _is_failed_append(table: Table, writers: Integers) -> Bools:
+    is_failed: Bools = (writers >= 0) & (table.outcome_of(writers) == FAIL)
+    return is_failed
+
+
+def _first_position_in_longest(lists: Lists, elements: Integers) -> Integers:
+    """Returns, by key, where the first of these elements is in the longest read, or a position beyond any list."""
+    reads = lists.element_read[elements]
+    keys = lists.key[reads]
+    in_longest = reads == lists.longest[keys]
+    positions = np.full(len(lists.table.keys), len(lists.elements))
+    np.minimum.at(positions, keys[in_longest], lists.element_position[elements[in_longest]])
+    return positions
 
 
 def _describe_aborted(lists: Lists, read: int) -> Example:
     table, result = lists.table, lists.shown(read)
     elements = lists.elements[lists.start[read] : lists.start[read] + len(result)]
     writers = lists.writers.find(np.full(len(result), lists.key[read]), elements)
-    position = np.flatnonzero((writers >= 0) & (table.outcome[table.txn[writers]] == FAIL))[0]
+    position = np.flatnonzero(_is_failed_append(table, writers))[0]
     text = (
         f"T1 read {_key(lists, read)} as {fmt.read_result(result)}; {fmt.value(result[position])} in it was appended "
         "by T2, which was aborted"
@@ -141,14 +158,14 @@ def _intermediate(lists: Lists) -> list[AnomalyCount]:
     table = lists.table
     with_writer = np.flatnonzero(lists.last_writer >= 0)
     writer = lists.last_writer[with_writer]
-    foreign = (table.txn[writer] != lists.txn[with_writer]) & (table.outcome[table.txn[writer]] != FAIL)
+    foreign = (table.txn[writer] != lists.txn[with_writer]) & (table.outcome_of(writer) != FAIL)
     reads = with_writer[foreign & ~table.final[writer]]
 
     def describe(read: int) -> Example:
         step = lists.last_writer[read]
         text = (
             f"T1 read {_key(lists, read)} as {fmt.read_result(lists.shown(read))}, up to the "
-            f"{fmt.value(table.steps[step][2])} that T2 appended before it appended more"
+            f"{fmt.value(table.value_of(step))} that T2 appended before it appended more"
         )
         return Example(text, [lists.txn[read], table.txn[step]], _raw_key(lists, read))
 
@@ -160,14 +177,15 @@ def _dirty_updates(lists: Lists) -> list[AnomalyCount]:
     table = lists.table
     position = lists.position[table.write_steps]
     has_trusted_position = (position >= 0) & (position < lists.trusted[table.key[table.write_steps]])
-    appends = table.write_steps[has_trusted_position & (table.outcome[table.txn[table.write_steps]] != INFO)]
+    appends = table.write_steps[has_trusted_position & (table.outcome_of(table.write_steps) != INFO)]
     in_list_order = appends[np.lexsort((lists.position[appends], table.key[appends]))]
     before, after = in_list_order[:-1], in_list_order[1:]
     failed = table.outcome[table.txn] == FAIL
     dirty = (table.key[before] == table.key[after]) & failed[before] & ~failed[after]
 
     def describe(aborted: int, committed: int) -> Example:
-        (_, _, first), (_, key, second) = table.steps[aborted], table.steps[committed]
+        first = table.value_of(aborted)
+        _, key, second = table.steps[committed]
         text = (
             f"T2 appended {fmt.value(second)} to {fmt.name(key)} after the {fmt.value(first)} of T1, which was "
             "aborted: a committed write depends on an aborted one"
@@ -179,24 +197,31 @@ def _dirty_updates(lists: Lists) -> list[AnomalyCount]:
 
 def _internal_anomalies(lists: Lists) -> list[AnomalyCount]:
     table = lists.table
-    internal: list[Example] = []
-    future: list[Example] = []
-    for txn in suspects(lists).tolist():
-        steps = table.steps_of(txn)
-        if contradiction := internal_of_lists(steps):
-            read, expected = contradiction
-            _, key, result = steps[read]
-            shown = fmt.read_result(result or [])
-            text = f"T1 read {fmt.name(key)} as {shown}, after its own steps had made it {expected}"
-            internal.append(Example(text, [txn], key))
-        if early := future_read(steps):
-            read, append = early
-            (_, key, result), (_, _, element) = steps[read], steps[append]
-            text = (
-                f"T1 read {fmt.name(key)} as {fmt.read_result(result)}, before it appended {fmt.value(element)} itself"
-            )
-            future.append(Example(text, [txn], key))
+    txns = suspects(lists).tolist()
+    internal = [example for txn in txns if (example := _contradicted_read(table, txn))]
+    future = [example for txn in txns if (example := _future_read(table, txn))]
     return finding(table, "internal", len(internal), internal) + finding(table, "future-read", len(future), future)
+
+
+def _contradicted_read(table: Table, txn: int) -> Example | None:
+    steps = table.steps_of(txn)
+    if (contradiction := internal_of_lists(steps)) is None:
+        return None
+    read, expected = contradiction
+    _, key, result = steps[read]
+    text = f"T1 read {fmt.name(key)} as {fmt.read_result(result or [])}, after its own steps had made it {expected}"
+    return Example(text, [txn], key)
+
+
+def _future_read(table: Table, txn: int) -> Example | None:
+    steps = table.steps_of(txn)
+    if (read_and_append := future_read(steps)) is None:
+        return None
+    read, append = read_and_append
+    _, key, result = steps[read]
+    _, _, element = steps[append]
+    text = f"T1 read {fmt.name(key)} as {fmt.read_result(result)}, before it appended {fmt.value(element)} itself"
+    return Example(text, [txn], key)
 
 
 def suspects(lists: Lists) -> Integers:
@@ -204,41 +229,42 @@ def suspects(lists: Lists) -> Integers:
 
     It compares each step with the previous one on its key in the same transaction."""
     table = lists.table
-    steps = table.by_key[table.outcome[table.txn[table.by_key]] == OK]
+    steps = table.ok_steps_by_key()
     if len(steps) < 2:
         return np.zeros(0, np.int64)
-    place = lists.position.copy()  # by step; `_out_of_place` defines it
-    place[lists.reads] = lists.length
+    previous, current = steps[:-1], steps[1:]
+    is_same_txn_and_key = table.txn_key[previous] == table.txn_key[current]
     diverges = np.zeros(len(table.txn), bool)
     diverges[lists.reads] = ~lists.agrees
-    before, after = steps[:-1], steps[1:]
+    is_misplaced = _is_misplaced(lists, previous, current, must_be_adjacent=_is_at_or_before_read(table, steps)[1:])
+    is_suspect = is_same_txn_and_key & (is_misplaced | diverges[previous] | diverges[current])
+    return np.unique(table.txn[current[is_suspect]])
+
+
+def _is_at_or_before_read(table: Table, steps: Integers) -> Bools:
+    """Marks each step that is a read, or precedes a read in its group. `steps` are grouped by transaction and key."""
+    txn_key = table.txn_key[steps]
+    group = np.concatenate([[0], np.cumsum(txn_key[1:] != txn_key[:-1])])
     is_read = ~table.writes[steps]
-    misplaced = _out_of_place(is_read, place[steps], _read_follows(table.txn_key[steps], is_read))
-    wrong = (table.txn_key[before] == table.txn_key[after]) & (misplaced | diverges[before] | diverges[after])
-    return np.unique(table.txn[after[wrong]])
+    last_read_of_group = np.full(int(group[-1]) + 1, NOWHERE)
+    last_read_of_group[group[is_read]] = steps[is_read]  # the last assignment wins
+    is_marked: Bools = steps <= last_read_of_group[group]
+    return is_marked
 
 
-def _read_follows(txn_key: Integers, is_read: Bools) -> Bools:
-    """Marks each step after the first that is a read, or precedes a read of the same key in its transaction."""
-    begins_group = np.concatenate([[True], txn_key[1:] != txn_key[:-1]])
-    group = np.cumsum(begins_group) - 1
-    last_read = np.full(int(group[-1]) + 1, NOWHERE)
-    last_read[group[is_read]] = np.flatnonzero(is_read)
-    follows: Bools = np.arange(1, len(txn_key)) <= last_read[group[1:]]
-    return follows
+def _is_misplaced(lists: Lists, previous: Integers, current: Integers, must_be_adjacent: Bools) -> Bools:
+    """Marks the pairs of steps in which the list that `current` found does not follow from `previous`.
 
-
-def _out_of_place(is_read: Bools, place: Integers, is_read_back: Bools) -> Bools:
-    """Marks each step after the first whose place in the list does not fit the previous step.
-
-    A read's place is its length. An append's is its position, which is negative if no read contains it. A step that
-    `is_read_back` must directly follow the previous one. Any other may be at any later place."""
-    before, after = place[:-1], place[1:]
-    follows_unread_append = ~is_read[:-1] & (before < 0)
-    next_place = np.where(is_read[:-1], before, before + 1)
-    is_not_next = (after != next_place) | follows_unread_append
-    is_not_later = (after >= 0) & ((after < before) | follows_unread_append)
-    return np.where(is_read_back, is_not_next, is_not_later)
+    If a pair `must_be_adjacent`, no other element may have come between its two steps."""
+    length_found = lists.position.copy()  # by step: an append at position 3 found 3 elements
+    length_found[lists.reads] = lists.length
+    before, after = length_found[previous], length_found[current]
+    follows_append = lists.table.writes[previous]
+    follows_unread_append = follows_append & (before < 0)
+    length_left = np.where(follows_append, before + 1, before)
+    is_not_adjacent = (after != length_left) | follows_unread_append
+    is_out_of_order = (after >= 0) & ((after < before) | follows_unread_append)
+    return np.where(must_be_adjacent, is_not_adjacent, is_out_of_order)
 
 
 def _lost_updates(lists: Lists) -> list[AnomalyCount]:

@@ -29,7 +29,7 @@ from raftstorm.checkers.transactions.findings import (
     internal_of_registers,
 )
 from raftstorm.checkers.transactions.register_version_order import Registers
-from raftstorm.checkers.transactions.transaction_table import FAIL, OK, Bools, Integers
+from raftstorm.checkers.transactions.transaction_table import FAIL, Bools, Integers, Table
 
 _INITIAL: Final = -1
 _NEVER_WRITTEN: Final = -2
@@ -40,7 +40,7 @@ _MAX_LISTED: Final = 8
 
 def find(registers: Registers) -> list[AnomalyCount]:
     table = registers.table
-    has_writer = registers.writer >= 0
+    has_writer = registers.writer >= 0  # `writer` is the step whose value each read returned
     writer_txn = table.txn[registers.writer]  # meaningless for a read without a writer
     garbage = ~has_writer & ~registers.initial
     aborted = has_writer & (table.outcome[writer_txn] == FAIL)
@@ -64,45 +64,58 @@ def _report_reads(registers: Registers, kind: str, reads: Bools, problem: str) -
         txns = [registers.txn[read]]
         if registers.writer[read] >= 0:
             txns.append(registers.table.txn[registers.writer[read]])
-        return Example(f"T1 read {_read(registers, read)}, {problem}", txns, _key(registers, read))
+        return Example(f"T1 read {_key_as_value(registers, read)}, {problem}", txns, _key(registers, read))
 
     return finding(registers.table, kind, int(reads.sum()), map(describe, np.flatnonzero(reads).tolist()))
 
 
 def _internal_anomalies(registers: Registers) -> list[AnomalyCount]:
     table = registers.table
-    internal: list[Example] = []
-    future: list[Example] = []
-    for txn in suspects(registers).tolist():
-        steps = table.steps_of(txn)
-        if contradiction := internal_of_registers(steps):
-            read, expected = contradiction
-            _, key, result = steps[read]
-            shown = fmt.value(result)
-            text = f"T1 read {fmt.name(key)} as {shown}, but its own steps had left it at {fmt.value(expected)}"
-            internal.append(Example(text, [txn], key))
-        if early := future_read(steps):
-            read, _ = early
-            _, key, result = steps[read]
-            text = f"T1 read {fmt.name(key)} as {fmt.value(result)}, before it wrote that itself"
-            future.append(Example(text, [txn], key))
+    txns = suspects(registers).tolist()
+    internal = [example for txn in txns if (example := _contradicted_read(table, txn))]
+    future = [example for txn in txns if (example := _future_read(table, txn))]
     return finding(table, "internal", len(internal), internal) + finding(table, "future-read", len(future), future)
+
+
+def _contradicted_read(table: Table, txn: int) -> Example | None:
+    steps = table.steps_of(txn)
+    if (contradiction := internal_of_registers(steps)) is None:
+        return None
+    read, expected = contradiction
+    _, key, result = steps[read]
+    text = f"T1 read {fmt.name(key)} as {fmt.value(result)}, but its own steps had left it at {fmt.value(expected)}"
+    return Example(text, [txn], key)
+
+
+def _future_read(table: Table, txn: int) -> Example | None:
+    steps = table.steps_of(txn)
+    if (read_and_write := future_read(steps)) is None:
+        return None
+    read, _ = read_and_write
+    _, key, result = steps[read]
+    return Example(f"T1 read {fmt.name(key)} as {fmt.value(result)}, before it wrote that itself", [txn], key)
 
 
 def suspects(registers: Registers) -> Integers:
     """Returns the transactions that may be internally inconsistent. All others need no further check."""
+    reads_own_write = registers.table.txn[registers.writer] == registers.txn
+    writer_is_later = registers.writer > registers.reads  # both are indexes of steps
+    return np.union1d(_txns_with_changed_value(registers), registers.txn[reads_own_write & writer_is_later])
+
+
+def _txns_with_changed_value(registers: Registers) -> Integers:
+    """Returns the transactions in which a read may differ from the previous step on its key."""
     table = registers.table
-    # The source of a step is the write whose value it leaves in the key: itself, or the one that it read.
-    source = np.arange(len(table.txn))
+    source = np.arange(len(table.txn))  # by step: a write is its own source, and a read has the write that it returned
     without_writer = np.where(registers.initial, _INITIAL, _NEVER_WRITTEN)
     source[registers.reads] = np.where(registers.writer >= 0, registers.writer, without_writer)
 
-    steps = table.by_key[table.outcome[table.txn[table.by_key]] == OK]
-    before, after = steps[:-1], steps[1:]
-    is_later_read = (table.txn_key[before] == table.txn_key[after]) & ~table.writes[after]
-    may_differ = (source[before] != source[after]) | (source[after] == _NEVER_WRITTEN)
-    reads_own_future = (registers.writer > registers.reads) & (table.txn[registers.writer] == registers.txn)
-    return np.union1d(table.txn[after[is_later_read & may_differ]], registers.txn[reads_own_future])
+    steps = table.ok_steps_by_key()
+    previous, current = steps[:-1], steps[1:]
+    is_same_txn_and_key = table.txn_key[previous] == table.txn_key[current]
+    may_differ = (source[previous] != source[current]) | (source[current] == _NEVER_WRITTEN)
+    txns: Integers = table.txn[current[is_same_txn_and_key & ~table.writes[current] & may_differ]]
+    return txns
 
 
 def _lost_updates(registers: Registers) -> list[AnomalyCount]:
@@ -114,7 +127,7 @@ def _lost_updates(registers: Registers) -> list[AnomalyCount]:
     same = registers.seen[first] == registers.seen[second]
 
     def describe(one: int, other: int) -> Example:
-        text = f"T1 and T2 both read {_read(registers, one)}, and both wrote it"
+        text = f"T1 and T2 both read {_key_as_value(registers, one)}, and both wrote it"
         return Example(text, [registers.txn[one], registers.txn[other]], _key(registers, one))
 
     return finding(registers.table, "lost-update", int(same.sum()), map(describe, first[same], second[same]))
@@ -122,12 +135,13 @@ def _lost_updates(registers: Registers) -> list[AnomalyCount]:
 
 def _cyclic_versions(registers: Registers) -> list[AnomalyCount]:
     table = registers.table
-    cycles = np.unique(registers.cyclic_labels)
+    cycles = np.unique(registers.cyclic_labels)  # `cyclic` lists the versions on cycles, and each label names a cycle
 
     def describe(label: int) -> Example:
         versions = registers.cyclic[registers.cyclic_labels == label]
-        writes = registers.versions[versions - len(table.keys)]  # the initial versions have the first numbers
-        values = [fmt.value(table.steps[step][2]) for step in writes[:_MAX_LISTED]]
+        first_written_version = len(table.keys)  # each key's initial version comes first
+        writes = registers.versions[versions - first_written_version]
+        values = [fmt.value(table.value_of(step)) for step in writes[:_MAX_LISTED]]
         if len(writes) > _MAX_LISTED:
             values.append("...")
         key = table.keys[registers.version_key[versions[0]]]
@@ -144,6 +158,6 @@ def _key(registers: Registers, read: int) -> Any:
     return registers.table.keys[registers.key[read]]
 
 
-def _read(registers: Registers, read: int) -> str:
-    shown = registers.table.steps[registers.reads[read]][2]
+def _key_as_value(registers: Registers, read: int) -> str:
+    shown = registers.table.value_of(registers.reads[read])
     return f"{fmt.name(_key(registers, read))} as {fmt.value(shown)}"

@@ -38,6 +38,7 @@ NOWHERE: Final = -1
 class Table:
     """Transactions sorted by invocation, and their steps in program order."""
 
+    # One entry per transaction
     operations: Operations
     outcome: Integers
     """OK, INFO or FAIL."""
@@ -46,6 +47,8 @@ class Table:
     returned: Integers
     first: Integers
     """The index of each transaction's first step, followed by the total number of steps."""
+
+    # One entry per step, except for `keys`
     txn: Integers
     """The transaction of each step."""
     writes: Bools
@@ -65,11 +68,20 @@ class Table:
     def steps_of(self, txn: int) -> Sequence[Sequence[Any]]:
         return self.steps[self.first[txn] : self.first[txn + 1]]
 
+    def value_of(self, step: int) -> Any:
+        """Returns what a step wrote or read."""
+        return self.steps[step][2]
+
+    def outcome_of(self, steps: Integers) -> Integers:
+        """Returns the outcome of each step's transaction."""
+        return self.outcome[self.txn[steps]]
+
     def select(self, steps: Bools) -> Table:
         """Returns the same transactions with only the marked steps."""
+        marked_before = np.concatenate([[0], np.cumsum(steps)])  # by step, which makes it the step's new index
         return replace(
             self,
-            first=np.concatenate([[0], np.cumsum(steps)])[self.first],
+            first=marked_before[self.first],
             txn=self.txn[steps],
             writes=self.writes[steps],
             key=self.key[steps],
@@ -90,6 +102,11 @@ class Table:
         """All steps, sorted by transaction and key; otherwise in their original order."""
         return np.argsort(self.txn_key, kind="stable")
 
+    def ok_steps_by_key(self) -> Integers:
+        """Returns the steps of successful transactions, in the order of `by_key`."""
+        is_ok: Bools = self.outcome_of(self.by_key) == OK
+        return self.by_key[is_ok]
+
     @cached_property
     def txn_key(self) -> Integers:
         """An identifier of each step's (transaction, key) pair."""
@@ -109,36 +126,41 @@ class Table:
 def tabulate(operations: Sequence[Operation], write: str) -> Table:
     """Builds the table. `write` is the name of the write steps, "append" or "w". Raises ModelMismatch."""
     columns = Operations.of(operations)
-    rows = np.arange(len(columns))
-    if not columns.with_f("txn").all():
-        unsupported = columns[int(np.argmin(columns.with_f("txn")))]
+    non_transactions = np.flatnonzero(~columns.with_f("txn"))
+    if len(non_transactions):
+        unsupported = columns[int(non_transactions[0])]
         raise ModelMismatch(unsupported.invoked, f"{unsupported.f!r} is not a transaction")
-    values = columns.values(rows)
+    values = columns.values(np.arange(len(columns)))
     steps = _steps(values, write)
-    conditional = 0
-    if steps is None:  # conditions are rare, so they are looked for only if some step has another form
-        original = values
-        values = [_strip_conditions(value) for value in original]
-        conditional = sum(values[row] is not original[row] for row in np.flatnonzero(columns.outcome == OK).tolist())
-        steps = _steps(values, write)
+    if steps is not None:
+        return _build_table(columns, values, steps, write)
+
+    # Some step has another form, and may be a condition. Conditions are rare, so they are looked for only now.
+    stripped = [_strip_conditions(value) for value in values]
+    steps = _steps(stripped, write)
     if steps is None:
         raise _malformed_step_error(columns, write)
-    keys, key = _numbered([step[1] for step in steps])
-    first = np.zeros(len(values) + 1, np.int64)
-    np.cumsum(np.fromiter(map(len, values), np.int64, len(values)), out=first[1:])
+    ok_rows = np.flatnonzero(columns.outcome == OK).tolist()
+    conditional = sum(1 for row in ok_rows if stripped[row] is not values[row])
+    return replace(_build_table(columns, stripped, steps, write), conditional=conditional)
+
+
+def _build_table(operations: Operations, steps_by_txn: Sequence[Any], steps: list[Any], write: str) -> Table:
+    txns = np.arange(len(operations))
+    lengths = np.fromiter(map(len, steps_by_txn), np.int64, len(txns))
+    distinct_keys, key_numbers = _numbered([key for _, key, _ in steps])
     return Table(
-        operations=columns,
-        outcome=columns.outcome,
-        process=np.fromiter(columns.processes(rows), np.int64, len(values)),
-        invoked=columns.invoked,
-        returned=columns.returned,
-        first=first,
-        txn=np.repeat(rows, np.diff(first)),
-        writes=np.fromiter(map(write.__eq__, [step[0] for step in steps]), bool, len(steps)),
-        key=key,
-        keys=keys,
+        operations=operations,
+        outcome=operations.outcome,
+        process=np.fromiter(operations.processes(txns), np.int64, len(txns)),
+        invoked=operations.invoked,
+        returned=operations.returned,
+        first=np.concatenate([[0], np.cumsum(lengths)]),
+        txn=np.repeat(txns, lengths),
+        writes=np.fromiter([f == write for f, _, _ in steps], bool, len(steps)),
+        key=key_numbers,
+        keys=distinct_keys,
         steps=steps,
-        conditional=conditional,
     )
 
 
@@ -181,7 +203,7 @@ def _numbered(values: Sequence[Any]) -> tuple[list[Any], Integers]:
 
 def number_values(*batches: Sequence[Any]) -> list[Integers]:
     """Maps values to integers, preserving equality. Values that are all integers are used unchanged."""
-    if set().union(*(set(map(type, batch)) for batch in batches)) <= {int}:
+    if all(set(map(type, batch)) <= {int} for batch in batches):
         try:
             return [np.fromiter(batch, np.int64, len(batch)) for batch in batches]
         except OverflowError:
@@ -224,35 +246,36 @@ class Reads:
         last_writes = table.by_key[table.final[table.by_key]]
         if not len(last_writes):
             return np.zeros(len(self.reads), bool)
-        txn_keys = table.txn_key[self.reads]
-        # For each read, the last write with the same transaction and key, or some other write if there is none.
-        nearest = last_writes.take(np.searchsorted(table.txn_key[last_writes], txn_keys), mode="clip")
-        is_followed: Bools = (table.txn_key[nearest] == txn_keys) & (nearest > self.reads)
-        return is_followed
+        positions, has_write = _look_up(table.txn_key[last_writes], table.txn_key[self.reads])
+        return has_write & (last_writes[positions] > self.reads)
+
+
+def _look_up(sorted_values: Integers, wanted: Integers) -> tuple[Integers, Bools]:
+    """Returns the position of each wanted value, and whether it is present. If not, the position is arbitrary."""
+    positions = np.minimum(np.searchsorted(sorted_values, wanted), len(sorted_values) - 1)
+    return positions, sorted_values[positions] == wanted
 
 
 class Writers:
     """An index from (key, value number) to the write step. `repeated` is True if two writes have the same entry."""
 
-    def __init__(self, table: Table, named: Integers) -> None:
-        """Builds the index. `named` has the value number of each step in table.write_steps."""
+    def __init__(self, table: Table, value_numbers: Integers) -> None:
+        """Builds the index. `value_numbers` has the value number of each step in table.write_steps."""
         self._steps = table.write_steps
-        self._values = np.unique(named)
-        codes = self._code(table.key[self._steps], np.searchsorted(self._values, named))
+        self._values = np.unique(value_numbers)
+        codes = self._code(table.key[self._steps], np.searchsorted(self._values, value_numbers))
         order = np.argsort(codes, kind="stable")
         self._codes, self._steps = codes[order], self._steps[order]
         self.repeated = bool((self._codes[1:] == self._codes[:-1]).any())
 
-    def _code(self, key: Integers, dense: Integers) -> Integers:
-        """Combines a key and a value into one sortable number. `dense` is the value's position in `_values`."""
-        return key * max(len(self._values), 1) + dense
+    def _code(self, key: Integers, value_rank: Integers) -> Integers:
+        """Combines a key and a value into one sortable number. `value_rank` is the value's position in `_values`."""
+        return key * max(len(self._values), 1) + value_rank
 
-    def find(self, key: Integers, named: Integers) -> Integers:
+    def find(self, key: Integers, value_numbers: Integers) -> Integers:
         """Returns the write step for each (key, value), or NOWHERE if it was never written."""
         if not len(self._codes) or not len(key):
             return np.full(len(key), NOWHERE)
-        dense = np.minimum(np.searchsorted(self._values, named), len(self._values) - 1)
-        codes = self._code(key, dense)
-        at = np.minimum(np.searchsorted(self._codes, codes), len(self._codes) - 1)
-        found = (self._codes[at] == codes) & (self._values[dense] == named)
-        return np.where(found, self._steps[at], NOWHERE)
+        value_rank, has_value = _look_up(self._values, value_numbers)
+        positions, has_code = _look_up(self._codes, self._code(key, value_rank))
+        return np.where(has_value & has_code, self._steps[positions], NOWHERE)

@@ -1,8 +1,8 @@
-"""Describes a violation that an exact algorithm found.
+"""Describes a violation that an exact algorithm found: a cycle, or else reads that no order of the writes satisfies.
 
-That is a cycle with the reason for each edge, or else the reads that no order of the writes satisfies. The graph
-(precedence.py) has `width` nodes per transaction, such as its start and its commit. An edge with a `premise` was
-inferred from a path between two nodes, which its description then includes.
+Each transaction has `width` nodes in the graph (precedence.py), such as its start and its commit, which INTERNAL edges
+join. The other edges are dependencies: wr (a write, then a read of it), rw (a read, then the write that replaced the
+value), ww, process order and real time. An edge may have been inferred from a path, whose two ends are its `premise`.
 """
 
 from __future__ import annotations
@@ -28,42 +28,53 @@ class Counterexample:
         self._violation, self._table = violation, table
         self._problem, self._graph = violation.problem, violation.graph
         self._has_lists = self._problem.append_order is not None
-        cycle = [edge for edge in violation.cycle or () if edge.type != INTERNAL]
-        first = min(range(len(cycle)), key=lambda index: cycle[index].source, default=0)
-        self._cycle = cycle[first:] + cycle[:first]
-        """The edges between transactions, rotated to start at the earliest. It is empty if there is no cycle."""
-        self._members = dict.fromkeys(self._ends(edge)[0] for edge in self._cycle)
-        txns = self._members | dict.fromkeys(range(self._problem.size))  # the cycle's members first, then the others
-        self._names = {txn: f"T{number}" for number, txn in enumerate(txns, 1)}
+        self._cycle = _from_earliest([edge for edge in violation.cycle or () if edge.type != INTERNAL])
+        """It is empty if the violation is not a cycle."""
+        self._cycle_txns = dict.fromkeys(self._txn_of(edge.source) for edge in self._cycle)
+        other_txns = [txn for txn in range(self._problem.size) if txn not in self._cycle_txns]
+        self._names = {txn: f"T{number}" for number, txn in enumerate([*self._cycle_txns, *other_txns], 1)}
 
     def to_anomaly(self) -> Anomaly:
         operations = [self._table.operations[self._problem.rows[txn]] for txn in self._names]
-        drawn_nodes, proof = nodes(operations), self._graph.proof(self._cycle)
-        details: dict[str, Any] = {"nodes": drawn_nodes, "minimal": self._violation.minimal}
-        if self._cycle:
-            edges, size = [self._edge_details(edge) for edge in self._cycle], len(self._members)
-            details |= {"nodes": drawn_nodes[:size], "edges": edges, "shown_by": drawn_nodes[size:]}
-            text = f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself"
-            # The proof starts with the cycle's own edges. The rest are those from which they were inferred.
-            if inferences := [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]:
-                text += f". This uses: {join_limited(inferences, MAX_LISTED)}"
-        else:
-            text = self._describe_without_cycle()
+        proof = self._graph.proof(self._cycle)  # the cycle's edges, and then the edges from which they were inferred
+        brief = self._describe_cycle(proof) if self._cycle else self._describe_without_cycle()
+        legend = fmt.legend(operations[:MAX_LISTED])
+        if len(operations) > MAX_LISTED:
+            legend += f"; and {len(operations) - MAX_LISTED} more"
         keys = {edge.key for edge in self._cycle if edge.key is not None}
-        more = f"; and {len(operations) - MAX_LISTED} more" if len(operations) > MAX_LISTED else ""
         return Anomaly(
             kind=self._kind(proof),
-            text=f"{text}. {fmt.legend(operations[:MAX_LISTED])}{more}",
+            text=f"{brief}. {legend}",
             operations=sorted(operation.invoked for operation in operations),
             key=self._key_name(keys.pop()) if len(keys) == 1 else None,
-            details={"brief": text, **details},
+            details={"brief": brief, **self._drawing(nodes(operations))},
         )
+
+    def _describe_cycle(self, proof: Sequence[Edge]) -> str:
+        steps = "; ".join(self._justify(edge) for edge in self._cycle)
+        text = f"{steps}: T1 would come before itself"
+        if inferences := [self._justify(edge) for edge in proof[len(self._cycle) :] if edge.premise]:
+            text += f". This uses: {join_limited(inferences, MAX_LISTED)}"
+        return text
+
+    def _drawing(self, all_nodes: list[dict[str, Any]]) -> dict[str, Any]:
+        """Returns the details from which the report draws the anomaly."""
+        if not self._cycle:
+            return {"nodes": all_nodes, "minimal": self._violation.minimal}
+        return {
+            "nodes": all_nodes[: len(self._cycle_txns)],
+            "minimal": self._violation.minimal,
+            "edges": [self._edge_details(edge) for edge in self._cycle],
+            "shown_by": all_nodes[len(self._cycle_txns) :],
+        }
 
     def _kind(self, proof: Sequence[Edge]) -> str:
         """Returns an anomaly name that applies under every version order, so that no level is ruled out wrongly."""
         level = LEVELS[self._violation.model]
-        is_single = level.isolation is Isolation.SNAPSHOT and self._needs_one_rw_edge_at_most(proof)
-        return ("G-single" if is_single else level.isolation.value) + level.order
+        suffix = level.order  # such as "-realtime"
+        if level.isolation is Isolation.SNAPSHOT and self._needs_one_rw_edge_at_most(proof):
+            return "G-single" + suffix
+        return level.isolation.value + suffix  # the value is the anomaly that the level forbids
 
     def _needs_one_rw_edge_at_most(self, proof: Sequence[Edge]) -> bool:
         """Returns True if there is a cycle, and neither it nor any inference behind it uses several rw edges."""
@@ -92,7 +103,7 @@ class Counterexample:
         if edge.premise is None:
             return statement
         path = ", and ".join(self._describe_edge(each) for each in self._graph.premises(edge) if each.type != INTERNAL)
-        first, last = (self._names[node // self._graph.width] for node in edge.premise)
+        first, last = (self._names[self._txn_of(node)] for node in edge.premise)
         if edge.read is None:
             return f"{statement} (writers of one key cannot overlap, and {first} began before {last} committed: {path})"
         if edge.type == "rw":
@@ -115,15 +126,20 @@ class Counterexample:
         return f"{self._describe_write(source, edge.key)} before {self._describe_write(target, edge.key)}{evidence}"
 
     def _describe_read(self, read: Read) -> str:
-        value = self._table.steps[read.step][2]
-        text = fmt.read_result(value or []) if self._has_lists else fmt.value(value)
-        initial = " (its initial state)" if read.writer == INITIAL and not self._has_lists else ""
-        return f"{self._names[read.txn]} read {self._key_name(read.key)} as {text}{initial}"
+        value = self._table.value_of(read.step)
+        if self._has_lists:
+            result = fmt.read_result(value or [])
+        elif read.writer == INITIAL:
+            result = f"{fmt.value(value)} (its initial state)"
+        else:
+            result = fmt.value(value)
+        return f"{self._names[read.txn]} read {self._key_name(read.key)} as {result}"
 
     def _describe_write(self, txn: int, key: int) -> str:
         table, row = self._table, self._problem.rows[txn]
         steps = range(table.first[row], table.first[row + 1])
-        value = fmt.value(next(table.steps[at][2] for at in steps if table.final[at] and table.key[at] == key))
+        last_write = next(step for step in steps if table.final[step] and table.key[step] == key)
+        value = fmt.value(table.value_of(last_write))
         name = self._key_name(key)
         action = f"appended {value} to {name}" if self._has_lists else f"set {name} to {value}"
         return f"{self._names[txn]} {action}"
@@ -133,7 +149,16 @@ class Counterexample:
 
     def _ends(self, edge: Edge) -> tuple[int, int]:
         """Returns the transactions that an edge connects."""
-        return edge.source // self._graph.width, edge.target // self._graph.width
+        return self._txn_of(edge.source), self._txn_of(edge.target)
+
+    def _txn_of(self, node: int) -> int:
+        return node // self._graph.width
+
+
+def _from_earliest(cycle: list[Edge]) -> list[Edge]:
+    """Rotates a cycle so that it starts at its earliest node."""
+    first = min(range(len(cycle)), key=lambda index: cycle[index].source, default=0)
+    return cycle[first:] + cycle[:first]
 
 
 def _count_rw(path: Iterable[Edge]) -> int:
