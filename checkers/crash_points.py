@@ -1,10 +1,11 @@
-"""What a faulty disk reports: crash points, what a power failure may lose, and the changes that one has undone.
+"""What a faulty disk reports: crash points, and the changes that a power failure may undo or has undone.
 
-A crash point is a call, its file, and what else is unsynced. Schedules and earlier releases have it as text:
+A crash point is a call to the disk, the file of that call, and the changes that are unsynced at that moment. It is
+stored as JSON or, in schedules and by earlier releases, as the text that `str` returns:
 
     sync snap; unsynced: renaming snap/tmp# to snap/#.db
 
-`str` prints a record in that form, and the `read_` functions accept both that text and a record's JSON.
+*Evidence* is the dictionary in which a fault records what it did on one node.
 """
 
 from __future__ import annotations
@@ -34,7 +35,7 @@ EXCHANGING: Final = "exchanging"
 REMOVED: Final = "(removed)"
 """The path of an open file that no longer has a name."""
 
-_FORMS: Final = {
+_TEXT_BY_KIND: Final = {
     NEW_DATA: "new data of {path}",
     TRUNCATION: "truncation of {path}",
     CREATING: "creating {path}",
@@ -42,11 +43,11 @@ _FORMS: Final = {
     RENAMING: "renaming {source} to {path}",
     EXCHANGING: "exchanging {source} and {path}",
 }
-_PATTERNS: Final = {
-    kind: re.compile(form.format(path="(?P<path>.*)", source="(?P<source>.*?)"), re.S) for kind, form in _FORMS.items()
-}
+_CAPTURE_GROUPS: Final = {"path": "(?P<path>.*)", "source": "(?P<source>.*?)"}
+_PATTERNS: Final = {kind: re.compile(text.format(**_CAPTURE_GROUPS), re.S) for kind, text in _TEXT_BY_KIND.items()}
 _UNSYNCED: Final = "unsynced: "
-_SEPARATOR: Final = re.compile(f", (?=(?:{'|'.join(_FORMS)}) )")
+_ANY_KIND: Final = "|".join(_TEXT_BY_KIND)
+_SEPARATOR: Final = re.compile(f", (?=(?:{_ANY_KIND}) )")
 """The comma before another unsynced change, as opposed to a comma within a path."""
 
 
@@ -65,7 +66,7 @@ class Unsynced(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
         return self.kind in (NEW_DATA, TRUNCATION)
 
     def __str__(self) -> str:
-        return _FORMS.get(self.kind, "{path}").format(path=self.path, source=self.source)
+        return _TEXT_BY_KIND.get(self.kind, "{path}").format(path=self.path, source=self.source)
 
 
 class CrashPoint(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
@@ -86,20 +87,24 @@ class CrashPoint(msgspec.Struct, frozen=True, order=True, omit_defaults=True):
 def read_unsynced(stored: Any) -> Unsynced:
     """Reads text or JSON. It never fails, because a stored run may contain anything."""
     if isinstance(stored, Mapping):
-        return Unsynced(*(str(stored.get(name, "")) for name in Unsynced.__struct_fields__))
+        return Unsynced(str(stored.get("kind", "")), str(stored.get("path", "")), str(stored.get("source", "")))
     for kind, pattern in _PATTERNS.items():
-        if found := pattern.fullmatch(str(stored)):
-            return Unsynced(kind, **found.groupdict())
+        if match := pattern.fullmatch(str(stored)):
+            return Unsynced(kind, **match.groupdict())
     return Unsynced("", str(stored))
 
 
 def read_crash_point(stored: Any) -> CrashPoint:
     """Reads text or JSON. It never fails, because a stored run may contain anything."""
     if isinstance(stored, Mapping):
-        return CrashPoint(str(stored.get("call", "")), str(stored.get("path", "")), _read_all(stored.get("unsynced")))
+        return CrashPoint(
+            str(stored.get("call", "")), str(stored.get("path", "")), _read_changes(stored.get("unsynced"))
+        )
     head, _, changes = str(stored).partition(_UNSYNCED)
     call, _, path = head.rstrip("; ").partition(" ")
-    return CrashPoint(call, path, _read_all(_SEPARATOR.split(changes) if changes else []))
+    if not changes:
+        return CrashPoint(call, path)
+    return CrashPoint(call, path, _read_changes(_SEPARATOR.split(changes)))
 
 
 def crash_point_of(evidence: Mapping[str, Any]) -> CrashPoint | None:
@@ -109,19 +114,19 @@ def crash_point_of(evidence: Mapping[str, Any]) -> CrashPoint | None:
 
 
 def lost_names(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
-    """Returns the changes of names that a power failure undid, from one node's evidence."""
-    return _read_all(evidence.get("lost_names", evidence.get("names")))
+    """Returns the creations, removals and renames that a power failure undid."""
+    return _read_changes(evidence.get("lost_names", evidence.get("names")))
 
 
 def lost_only_under_posix(evidence: Mapping[str, Any]) -> tuple[Unsynced, ...]:
     """Returns those of `lost_names` that ext4 and XFS would have kept. Earlier releases only estimated them."""
-    return _read_all(evidence.get("lost_only_under_posix", evidence.get("names_kept_by_ext4")))
+    return _read_changes(evidence.get("lost_only_under_posix", evidence.get("names_kept_by_ext4")))
 
 
 def was_strict(evidence: Mapping[str, Any]) -> bool:
-    """Returns True if a power failure on a real node was strict, given the fault's value or one node's evidence."""
+    """Returns True if a power failure on a real node had POSIX semantics, given its evidence or the fault's value."""
     return evidence.get(SEMANTICS) not in (LINUX, LINUX_ANY_BYTE)
 
 
-def _read_all(stored: Any) -> tuple[Unsynced, ...]:
+def _read_changes(stored: Any) -> tuple[Unsynced, ...]:
     return tuple(map(read_unsynced, stored)) if isinstance(stored, list | tuple) else ()

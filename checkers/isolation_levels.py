@@ -118,7 +118,9 @@ FORBIDS_SOME: Final[Mapping[str, tuple[str, ...]]] = {
 }
 """Cycle kinds that a level forbids only in some cases. Finding one makes the verdict unknown."""
 
-_CYCLES: Final[Mapping[str, tuple[str, ...]]] = {
+# Cycles in the dependency graph, by their edges (ww: write-write, wr: write-read, rw: read-write):
+#   G0: only ww.  G1c: ww and wr.  G-single: exactly one rw.  G-nonadjacent: no two rw in a row.  G2-item, G2: any rw.
+_MORE_GENERAL_CYCLES: Final[Mapping[str, tuple[str, ...]]] = {
     "G0": ("G1c",),
     "G1c": (),
     "G-single": ("G-nonadjacent",),
@@ -132,7 +134,7 @@ REALTIME: Final = "-realtime"
 
 FORMS: Final = ("", PROCESS, REALTIME)
 """The suffixes of a cycle that uses only data dependencies, also process order, and also real-time order."""
-_OTHERS: Final[dict[str, tuple[str, ...]]] = {
+_OTHER_IMPLICATIONS: Final[dict[str, tuple[str, ...]]] = {
     "G1": (),
     "G1a": ("G1",),
     "G1b": ("G1",),
@@ -151,23 +153,23 @@ _OTHERS: Final[dict[str, tuple[str, ...]]] = {
     "fractured-read-process": ("G-single-process",),
     "causality-violation-process": ("G-single-process",),
 }
-"""The same as `_CYCLES`, for the anomalies that do not come in the three `FORMS`."""
+"""Maps each remaining anomaly to the next more general ones. G1a is an aborted read, and G1b an intermediate read."""
 
 
-def _implications() -> dict[str, tuple[str, ...]]:
-    """Builds IMPLIES. Each cycle is a special case of its -process variant, and that of its -realtime variant."""
+def _cycle_implications() -> dict[str, tuple[str, ...]]:
+    """Generalizes each cycle in its kind and in its suffix: G0-process implies G1c-process and G0-realtime."""
     table: dict[str, tuple[str, ...]] = {}
-    for form in FORMS:
-        for kind, more_general in _CYCLES.items():
-            table[kind + form] = tuple(each + form for each in more_general)
-    for kind in _CYCLES:
+    for suffix in FORMS:
+        for kind, general_kinds in _MORE_GENERAL_CYCLES.items():
+            table[kind + suffix] = tuple(general_kind + suffix for general_kind in general_kinds)
+    for kind in _MORE_GENERAL_CYCLES:
         table[kind] += (kind + PROCESS,)
         table[kind + PROCESS] += (kind + REALTIME,)
     table["G1c"] += ("G1",)
-    return table | _OTHERS
+    return table
 
 
-IMPLIES: Final[Mapping[str, tuple[str, ...]]] = _implications()
+IMPLIES: Final[Mapping[str, tuple[str, ...]]] = _cycle_implications() | _OTHER_IMPLICATIONS
 """Maps each anomaly to the more general anomalies of which it is a special case."""
 
 
@@ -184,24 +186,25 @@ def canonical_model(name: str) -> str:
 @cache
 def implied(anomaly: str) -> frozenset[str]:
     """Returns the anomaly and all its generalizations."""
-    return frozenset(_reach([anomaly], IMPLIES))
+    return frozenset(_closure([anomaly], IMPLIES))
 
 
 def ruled_out(anomalies: Iterable[str]) -> set[str]:
     """Returns the levels that forbid any of the anomalies."""
-    found = _reach(anomalies, IMPLIES)
-    return {model for model in WEAKER_LEVELS if found & forbidden(model)}
+    generalizations = _closure(anomalies, IMPLIES)
+    return {model for model in WEAKER_LEVELS if generalizations & forbidden(model)}
 
 
 @cache
 def forbidden(model: str) -> frozenset[str]:
     """Returns the anomalies forbidden by a level or by any weaker one."""
-    return frozenset(anomaly for each in _reach([model], WEAKER_LEVELS) for anomaly in FORBIDS.get(each, ()))
+    levels = _closure([model], WEAKER_LEVELS)
+    return frozenset(anomaly for level in levels for anomaly in FORBIDS.get(level, ()))
 
 
 def implies(model: str, other: str) -> bool:
     """Returns True if every history that satisfies `model` also satisfies `other`."""
-    return other in _reach([model], WEAKER_LEVELS)
+    return other in _closure([model], WEAKER_LEVELS)
 
 
 def partly_forbidden(model: str, anomalies: Iterable[str]) -> list[str]:
@@ -211,14 +214,18 @@ def partly_forbidden(model: str, anomalies: Iterable[str]) -> list[str]:
 
 def strongest(models: Iterable[str]) -> set[str]:
     """Returns the levels that no other given level implies."""
-    kept = set(models)
-    return kept - {weaker for model in kept for weaker in _reach(WEAKER_LEVELS[model], WEAKER_LEVELS)}
+    levels = set(models)
+    return levels.difference(*map(_strictly_weaker, levels))
 
 
 def weakest(models: Iterable[str]) -> set[str]:
     """Returns the levels that imply no other given level."""
-    kept = set(models)
-    return {model for model in kept if not kept & _reach(WEAKER_LEVELS[model], WEAKER_LEVELS)}
+    levels = set(models)
+    return {level for level in levels if levels.isdisjoint(_strictly_weaker(level))}
+
+
+def _strictly_weaker(level: str) -> set[str]:
+    return _closure([level], WEAKER_LEVELS) - {level}
 
 
 def not_ruled_out(anomalies: Iterable[str]) -> set[str]:
@@ -226,7 +233,7 @@ def not_ruled_out(anomalies: Iterable[str]) -> set[str]:
     return strongest(set(WEAKER_LEVELS) - ruled_out(anomalies))
 
 
-def _reach(begin: Iterable[str], table: Mapping[str, tuple[str, ...]]) -> set[str]:
+def _closure(begin: Iterable[str], table: Mapping[str, tuple[str, ...]]) -> set[str]:
     """Returns the names in `begin`, and all that can be reached from them through the table."""
     seen: set[str] = set()
     waiting = list(begin)

@@ -22,7 +22,7 @@ If a checker runs out of time or memory, or crashes, or if no operation succeede
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import partial
+from functools import partial, reduce
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
@@ -119,9 +119,8 @@ def check(
     operations of each kind were checked and left out.
 
     Raises UnknownModel, UnknownLevel, BadInitial and HistoryError."""
-    result, *others = check_all(history, resolve_model(model), initial, expect, lambda: budget or Budget(), clock)
-    for other in others:
-        result = _combine(result, other)
+    results = check_all(history, resolve_model(model), initial, expect, lambda: budget or Budget(), clock)
+    result = reduce(_combine, results)
     if result.verdict is Verdict.VALID:
         result.details["checked"] = describe_checked(history)
     if history.mapping:
@@ -139,46 +138,69 @@ def check_all(
     budget: Callable[[], Budget],
     clock: Callable[[], float],
 ) -> list[Result]:
-    """Like `check`, but returns a separate result for reads in weaker modes (see catalog/read_modes.py)."""
+    """Like `check`, but returns a second result if there are reads in weak modes, such as stale reads."""
     checker = checker_for(model, initial=initial, expect=expect)
-    zero = None  # 0 or "", if a register's reads return that for a missing key
-    if history.readings and model.ignore_nil_reads and initial is DEFAULT:
-        zero = history.readings.zero
-    initial = model.initial if initial is DEFAULT else initial
+    zero = None
+    if initial is DEFAULT:
+        initial = model.initial
+        zero = _zero_for_missing_key(history, model)
     _reject_unsupported(history, model)
-    if model.functions:  # a custom model interprets the input itself
-        validate_transactions(history)
-    uses_booleans = model.boolean_checker is not None and has_false_response(history, model.booleans)
-    if model.boolean_checker is not None and uses_booleans:
+    uses_booleans = False  # whether updates respond with true or false
+    if model.boolean_checker is not None and has_false_response(history, model.booleans):
+        uses_booleans = True
         checker = model.boolean_checker(initial)
-    model_budget = budget()  # shared by all interpretations of an ambiguous file
+    shared_budget = budget()
 
-    def check_once(candidate: History) -> list[Result]:
-        """Checks one interpretation of the file. Reads in weak modes are split off, and get their own result."""
-        strong = _normalize(_zero_as_nil(candidate, zero), model, uses_booleans)
-        weak = None
-        if not STRONG_READS.issuperset(strong.read_modes):
-            from raftstorm.checkers.catalog.read_modes import split_by_read_mode, weak_read_checker  # slow to import
-
-            split = split_by_read_mode(strong, model.name)
-            strong, weak = split.strong, split.weaker
+    def check_reading(reading: History) -> list[Result]:
+        """Checks one of the ways to read an ambiguous file."""
+        strong, weak = _split_off_weak_reads(_normalize(_zero_as_nil(reading, zero), model, uses_booleans), model)
         try:
-            result = run_checker(checker, Recording(strong), model_budget, clock, reraise=(ModelMismatch,))
+            result = run_checker(checker, Recording(strong), shared_budget, clock, reraise=(ModelMismatch,))
         except ModelMismatch as error:
-            reason = f"{error.reason} (checked as {model.name})" + (f"; {WAY_OUT}" if history.readings else "")
-            raise HistoryError(candidate.line_of(error.event), reason) from error
-        results = [require_success(result, candidate)]
+            advice = f"; {WAY_OUT}" if history.readings else ""
+            reason = f"{error.reason} (checked as {model.name}){advice}"
+            raise HistoryError(reading.line_of(error.event), reason) from error
+        results = [require_success(result, reading)]
         if weak is not None:
-            results.append(run_checker(weak_read_checker(initial), Recording(weak), budget(), clock))
+            results.append(_check_weak_reads(weak, initial, budget(), clock))
         return results
 
-    results = check_every_reading(history, _handling_empty_results(model, initial, check_once))
-    remarks = unused_input_remarks(history) if model.functions else []
+    results = check_every_reading(history, _handling_empty_results(model, initial, check_reading))
+    _add_remarks(results[0], history, model, zero)
+    return results
+
+
+def _is_builtin(model: Model) -> bool:
+    """A custom model lists no operations, because it interprets them itself."""
+    return bool(model.functions)
+
+
+def _zero_for_missing_key(history: History, model: Model) -> Any:
+    """Returns 0 or "" if a register's reads return that value for a missing key, and otherwise None."""
+    return history.readings.zero if history.readings and model.ignore_nil_reads else None
+
+
+def _split_off_weak_reads(history: History, model: Model) -> tuple[History, History | None]:
+    if STRONG_READS.issuperset(history.read_modes):
+        return history, None
+    from raftstorm.checkers.catalog.read_modes import split_by_read_mode  # slow to import
+
+    split = split_by_read_mode(history, model.name)
+    return split.strong, split.weaker
+
+
+def _check_weak_reads(history: History, initial: Any, budget: Budget, clock: Callable[[], float]) -> Result:
+    from raftstorm.checkers.catalog.read_modes import weak_read_checker  # slow to import
+
+    return run_checker(weak_read_checker(initial), Recording(history), budget, clock)
+
+
+def _add_remarks(result: Result, history: History, model: Model, zero: Any) -> None:
+    remarks = unused_input_remarks(history) if _is_builtin(model) else []
     if zero is not None:
         remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
     if remarks:
-        results[0].details["remark"] = " ".join([results[0].details.get("remark", ""), *remarks]).strip()
-    return results
+        result.details["remark"] = " ".join([result.details.get("remark", ""), *remarks]).strip()
 
 
 def _handling_empty_results(model: Model, initial: Any, check: Check) -> Check:
@@ -195,12 +217,13 @@ def _check_container(model: Model, initial: Any, check: Check, history: History)
     from raftstorm.checkers.catalog.empty_results import check_empty_results
     from raftstorm.checkers.invariants.total_queue import doubt_excuses  # slow to import
 
-    def check_with_excuses(candidate: History) -> list[Result]:
+    def check_and_limit_losses(candidate: History) -> list[Result]:
         first, *others = check(candidate)
         return [doubt_excuses(first, candidate), *others]
 
-    redelivers = "abandon-delivery" in model.functions
-    return check_empty_results(history, initial, check if redelivers else check_with_excuses, redelivers=redelivers)
+    if "abandon-delivery" in model.functions:
+        return check_empty_results(history, initial, check, redelivers=True)
+    return check_empty_results(history, initial, check_and_limit_losses, redelivers=False)
 
 
 def _zero_as_nil(history: History, zero: Any) -> History:
@@ -224,6 +247,7 @@ def _has_reads(model: Model) -> bool:
 
 
 def _normalize(history: History, model: Model, keep_booleans: bool) -> History:
+    """Gives responses their standard form, and rewrites the operations that the model defines through others."""
     if not model.raw_responses:
         history = normalize_responses(history, empty=model.empty, booleans=model.booleans, keep_booleans=keep_booleans)
     if history.functions.isdisjoint(model.rewrites):
@@ -236,7 +260,8 @@ def _normalize(history: History, model: Model, keep_booleans: bool) -> History:
 
 
 def _reject_unsupported(history: History, model: Model) -> None:
-    if model.functions and (unknown := history.functions.difference(model.functions, model.rewrites)):
+    unknown = history.functions.difference(model.functions, model.rewrites)
+    if unknown and _is_builtin(model):
         to_report = unknown.intersection(model.unsupported) or unknown  # prefer those that have specific advice
         first = next(operation for operation in history.operations if operation.f in to_report)
         why = f"the {model.name} model has no operation {first.f!r}, only {', '.join(model.functions)}"
@@ -245,6 +270,8 @@ def _reject_unsupported(history: History, model: Model) -> None:
     if model.ordered_results and history.unordered_line:
         why = f"the result is a set, which has no order, but the {model.name} model needs a list"
         raise HistoryError(history.unordered_line, why)
+    if _is_builtin(model):
+        validate_transactions(history)
 
 
 def _combine(first: Result, second: Result) -> Result:
@@ -262,7 +289,7 @@ def _combine(first: Result, second: Result) -> Result:
 
 def validate_nil_reads(model: Model, ignore_nil: bool | None) -> None:
     """Raises BadOption if the model cannot ignore reads of nil."""
-    if ignore_nil and model.functions and not _has_reads(model):
+    if ignore_nil and _is_builtin(model) and not _has_reads(model):
         raise BadOption(f"--nil-reads nothing does not apply to the {model.name} model, where nil is always a value.")
 
 
@@ -279,10 +306,10 @@ def load(
     """Parses a history for checking against a model, and returns it with the name of its format.
 
     The options are those of `formats.read`. Raises UnknownModel, UnknownFormat, BadOption and HistoryError."""
-    entry = None if model is None else resolve_model(model)
-    if entry is not None:
-        validate_nil_reads(entry, ignore_nil_reads)
-    is_custom = entry is not None and not entry.functions
+    resolved = None if model is None else resolve_model(model)
+    if resolved is not None:
+        validate_nil_reads(resolved, ignore_nil_reads)
+    is_custom = resolved is not None and not _is_builtin(resolved)
     return read(
         data,
         format,
@@ -290,8 +317,8 @@ def load(
         map=map,
         ignore_nil_reads=ignore_nil_reads,
         keyed=keyed,
-        elle_conventions=not is_custom and entry is not MODELS["multi-register"],
-        strings=None if entry is None else entry is MODELS["kv"],
+        elle_conventions=not is_custom and resolved is not MODELS["multi-register"],
+        strings=None if resolved is None else resolved is MODELS["kv"],
         verbatim=is_custom,
     )
 

@@ -4,6 +4,8 @@ A file in a format such as CSV can leave choices open: a field may or may not be
 may mean "not found". formats/choices.py finds them. A *reading* takes one option of each choice. The *first* reading
 takes every first option, and is the history that a reader returns.
 
+A *lenient* option can only remove anomalies, so it needs no check if the history is valid without it.
+
 A reading under which no read succeeded, or all operations of a kind failed, is implausible and gives no verdict. If the
 first reading is implausible, the verdict is unknown whatever the others say.
 """
@@ -17,7 +19,7 @@ from typing import Final
 
 from raftstorm.checkers.coverage.stats import count
 from raftstorm.checkers.errors import BadOption, HistoryError
-from raftstorm.checkers.history import Choice, History, Readings
+from raftstorm.checkers.history import Choice, History, Readings, Rival
 from raftstorm.checkers.operations.operation import QUERIES
 from raftstorm.checkers.operations.timestamp_order import Check, check_both_orders, verdict_of, withhold
 from raftstorm.checkers.verdict import Result, Verdict
@@ -33,24 +35,31 @@ Reading = tuple[int, ...]
 def check_every_reading(history: History, check: Check) -> list[Result]:
     """Checks a history from a file. The verdict is unknown if it rests on a guess about what the file means."""
     results = check_both_orders(history, check)
-    verdict, rival = verdict_of(results), history.rival
-    if history.doubt:
-        return withhold(results, history.doubt)
-    # An unknown verdict is final, unless it may be due to nil reads or equal timestamps. Its advice may then hold for
-    # the first reading only, so the others are checked too.
-    if verdict is Verdict.UNKNOWN and not history.ambiguous_nil and not history.split_clients:
-        return results
-    if rival is not None and verdict is not Verdict.UNKNOWN:
-        is_implied = rival.lenient and verdict is Verdict.VALID
-        if not is_implied and verdict_of(check_both_orders(rival.read(), check)) is not verdict:
-            return withhold(results, rival.advice)
+    doubt = history.doubt or _doubt_from_other_readings(history, verdict_of(results), check)
+    return withhold(results, doubt) if doubt else results
+
+
+def _doubt_from_other_readings(history: History, verdict: Verdict, check: Check) -> str:
+    """Returns why the first reading's verdict cannot be given, or "" if it can."""
+    if verdict is Verdict.UNKNOWN:
+        # Advice about nil reads or equal timestamps may hold for the first reading only. Any other reason is final.
+        if not (history.ambiguous_nil or history.split_clients):
+            return ""
+    elif history.rival is not None and not _rival_agrees(history.rival, verdict, check):
+        return history.rival.advice
     if history.readings is None:
-        return results
-    reason = implausibility(history, verdict)
-    question = _Comparison(history.readings, check, Verdict.UNKNOWN if reason else verdict).question()
-    if reason:
-        return withhold(results, f"{reason}, so the file may have been misread; {question or WAY_OUT}")
-    return withhold(results, question) if question else results
+        return ""
+    if reason := implausibility(history, verdict):
+        question = _Comparison(history.readings, check, Verdict.UNKNOWN).question()
+        return f"{reason}, so the file may have been misread; {question or WAY_OUT}"
+    return _Comparison(history.readings, check, verdict).question()
+
+
+def _rival_agrees(rival: Rival, verdict: Verdict, check: Check) -> bool:
+    """A rival is a second history that the file may stand for, apart from its choices."""
+    if rival.lenient and verdict is Verdict.VALID:
+        return True
+    return verdict_of(check_both_orders(rival.read(), check)) is verdict
 
 
 def open_question(history: History) -> str:
@@ -113,14 +122,13 @@ class _Comparison:
         answers = []
         is_decisive = True  # whether each answer to this choice determines the verdict
         for position, option in enumerate(choice.options):
-            # The readings that take this option, with any options of the other choices.
-            ranges = [[position] if each is choice else [*range(len(each.options))] for each in self._choices]
-            verdicts = {*map(self._verdict, islice(_nearest_first(ranges), MAX_READINGS // 2))} - {None}
-            is_settled = len(verdicts) == 1 and prod(map(len, ranges)) <= MAX_READINGS // 2
-            if verdicts:  # otherwise all of those readings are implausible, and the option is not offered
-                is_decisive = is_decisive and is_settled
-                outcome = f" ({verdicts.pop()})" if is_settled else ""
-                answers.append(f"{self._readings.option(*option.entries)} if {option.meaning}{outcome}")
+            verdicts, checked_all = self._verdicts_with_option(choice, position)
+            answer = f"{self._readings.option(*option.entries)} if {option.meaning}"
+            if len(verdicts) == 1 and checked_all:
+                answers.append(f"{answer} ({verdicts.pop()})")
+            elif verdicts:  # an option without any plausible reading is not offered
+                answers.append(answer)
+                is_decisive = False
         if is_decisive or self._first_verdict is Verdict.UNKNOWN:
             return f"the verdict depends on {choice.subject}: pass {', or '.join(answers)}"
         complete = self._readings.option(*self._entries(self._first))
@@ -129,18 +137,30 @@ class _Comparison:
             f"({self._first_verdict}); to settle only this choice, pass {', or '.join(answers)}"
         )
 
+    def _verdicts_with_option(self, fixed_choice: Choice, position: int) -> tuple[set[Verdict], bool]:
+        """Returns the verdicts of the plausible readings that take one option, and whether all were checked."""
+        ranges = [[position] if choice is fixed_choice else range(len(choice.options)) for choice in self._choices]
+        limit = MAX_READINGS // 2
+        verdicts = [self._verdict(reading) for reading in islice(_nearest_first(ranges), limit)]
+        return {verdict for verdict in verdicts if verdict is not None}, prod(map(len, ranges)) <= limit
+
     def _entries(self, reading: Reading) -> list[str]:
+        """Returns the --map entries that select a reading."""
         options = (choice.options[at] for choice, at in zip(self._choices, reading, strict=True))
         return [entry for option in options for entry in option.entries]
 
     def _verdict(self, reading: Reading) -> Verdict | None:
         """Returns a reading's verdict: None if it is implausible, and unknown if it cannot be checked."""
         if reading not in self._verdicts:
-            # A lenient option needs no check if the reading is valid with that choice's first option instead.
-            lenient = [at for at, taken in enumerate(reading) if taken and self._choices[at].options[taken].lenient]
-            implied = any(self._verdict(_with_option(reading, at, 0)) is Verdict.VALID for at in lenient)
-            self._verdicts[reading] = Verdict.VALID if implied else self._check_reading(reading)
+            is_implied = any(self._verdict(stricter) is Verdict.VALID for stricter in self._stricter_readings(reading))
+            self._verdicts[reading] = Verdict.VALID if is_implied else self._check_reading(reading)
         return self._verdicts[reading]
+
+    def _stricter_readings(self, reading: Reading) -> Iterator[Reading]:
+        """Yields the readings in which one lenient option is replaced by its choice's first option."""
+        for choice, option in enumerate(reading):
+            if option != 0 and self._choices[choice].options[option].lenient:
+                yield _with_option(reading, choice, 0)
 
     def _check_reading(self, reading: Reading) -> Verdict | None:
         try:

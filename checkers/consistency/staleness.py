@@ -32,12 +32,16 @@ _BEGINNING: Final = -1
 """The event index at which the initial value counts as settled."""
 
 
-class StaleRead(NamedTuple):
-    """A stale read, with its source, the first write that replaced it, and its staleness."""
+class _Moment(NamedTuple):
+    event: int
+    time: int
 
+
+class StaleRead(NamedTuple):
     read: int
     source: int
     by: int
+    """The first write that replaced the source."""
     versions: int
     stale_ns: int
 
@@ -73,23 +77,23 @@ def reported_indexes(operations: Iterable[Operation]) -> ReportedIndexes:
     )
 
 
-def stale_reads(reads_from: ReadsFrom, known: ReportedIndexes, budget: Budget) -> list[StaleRead]:
-    """Returns the reads that were stale, key by key. `known` has the log indexes that responses reported."""
-    keys: dict[str | None, list[int]] = {}
+def stale_reads(reads_from: ReadsFrom, reported: ReportedIndexes, budget: Budget) -> list[StaleRead]:
+    """Returns the reads that were stale, key by key."""
+    positions_by_key: dict[str | None, list[int]] = {}
     for position, step in enumerate(reads_from.steps):
-        keys.setdefault(step.key, []).append(position)
+        positions_by_key.setdefault(step.key, []).append(position)
     settled = _settled(reads_from)
-    found: list[StaleRead] = []
-    for positions in keys.values():
+    stale: list[StaleRead] = []
+    for positions in positions_by_key.values():
         budget.spend()
         writes = [at for at in positions if reads_from.steps[at].writes is not None and at in settled]
         reads = [at for at in positions if not is_write(reads_from.steps[at]) and at in reads_from.source]
-        indexes = _indexes(reads_from, writes, positions)
-        if indexes is None or _reuses_index(reads_from, indexes, known):
-            found += _by_time(reads_from, writes, reads, settled)
+        indexes = _write_indexes(reads_from, writes, positions)
+        if indexes is None or _reuses_index(reads_from, indexes, reported):
+            stale += _by_time(reads_from, writes, reads, settled)
         else:
-            found += _by_index(reads_from, indexes, reads, known)
-    return found
+            stale += _by_index(reads_from, indexes, reads, reported)
+    return stale
 
 
 def _reuses_index(reads_from: ReadsFrom, indexes: dict[int, int], reported: ReportedIndexes) -> bool:
@@ -97,14 +101,14 @@ def _reuses_index(reads_from: ReadsFrom, indexes: dict[int, int], reported: Repo
     return any(index <= reported.before(reads_from.steps[write].operation.invoked) for write, index in indexes.items())
 
 
-def _settled(reads_from: ReadsFrom) -> dict[int, tuple[int, int]]:
-    """Returns the event index and time by which each write had taken effect, if that is known."""
-    settled: dict[int, tuple[int, int]] = {}
+def _settled(reads_from: ReadsFrom) -> dict[int, _Moment]:
+    """Returns the moment at which each write was first acknowledged or read, if it ever was."""
+    settled: dict[int, _Moment] = {}
     for position, step in enumerate(reads_from.steps):
         completion = step.operation.completion
         if step.operation.outcome is not EventType.OK or completion is None:
             continue
-        moment = (completion.index, completion.time)
+        moment = _Moment(completion.index, completion.time)
         if step.writes is not None:
             settled[position] = min(moment, settled.get(position, moment))
         source = reads_from.source.get(position, INITIAL)
@@ -114,40 +118,47 @@ def _settled(reads_from: ReadsFrom) -> dict[int, tuple[int, int]]:
 
 
 def _by_time(
-    reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, tuple[int, int]]
+    reads_from: ReadsFrom, writes: Sequence[int], reads: Sequence[int], settled: dict[int, _Moment]
 ) -> Iterator[StaleRead]:
-    """Yields the stale reads of one key. For each read, in order, it counts the writes that were invoked after the
-    read's source settled, and that settled before the read was invoked."""
-    invoked = [reads_from.steps[position].operation.invoked for position in writes]
-    # For each write, the first to settle among it and those invoked after it, with that one's entry in `settled`.
+    """Yields the stale reads of one key. A read missed each write that lies entirely between its source and itself:
+
+    source settled < write invoked < write settled < read invoked"""
+    invocations = [reads_from.steps[write].operation.invoked for write in writes]
+    sweep = _WriteSweep(invocations, [settled[write].event for write in writes])
+    # Entry i is the first of writes[i:] to settle, with the moment at which it does.
     first_to_settle = list(accumulate(((settled[write], write) for write in reversed(writes)), min))[::-1]
-    # Each write as the pair of the events at which it settled and at which it was invoked, in the order of settling.
-    settlements = sorted((settled[write][0], reads_from.steps[write].operation.invoked) for write in writes)
-    unsettled: list[int] = []  # the sorted invocations of the writes that have begun but not settled
-    invoked_count = settled_count = 0  # of the writes, when the current read is invoked
     for read in reads:
-        read_invoked, source = reads_from.steps[read].operation.invoked, reads_from.source[read]
-        source_settled = _BEGINNING if source == INITIAL else settled[source][0]
-        while invoked_count < len(writes) and invoked[invoked_count] < read_invoked:
-            insort(unsettled, invoked[invoked_count])
-            invoked_count += 1
-        while settled_count < len(settlements) and settlements[settled_count][0] < read_invoked:
-            unsettled.remove(settlements[settled_count][1])
-            settled_count += 1
-        # The writes from `first_later` on follow the source. Those that are still unsettled do not count.
-        first_later = bisect_right(invoked, source_settled)
-        later_unsettled = len(unsettled) - bisect_right(unsettled, source_settled)
-        versions = invoked_count - first_later - later_unsettled
+        operation = reads_from.steps[read].operation
+        source = reads_from.source[read]
+        source_settled = _BEGINNING if source == INITIAL else settled[source].event
+        sweep.advance_to(operation.invoked)
+        versions = sweep.count_settled(invoked_after=source_settled)
         if versions > 0:
-            (_, replaced_ns), by = first_to_settle[first_later]
-            yield StaleRead(read, source, by, versions, reads_from.steps[read].operation.invoke.time - replaced_ns)
+            replaced, by = first_to_settle[bisect_right(invocations, source_settled)]
+            yield StaleRead(read, source, by, versions, operation.invoke.time - replaced.time)
 
 
-def _indexes(reads_from: ReadsFrom, writes: Sequence[int], positions: Sequence[int]) -> dict[int, int] | None:
+class _WriteSweep:
+    """Follows the writes of one key through the history. A write is identified by the index of its invocation."""
+
+    def __init__(self, invocations: Sequence[int], settlements: Sequence[int]) -> None:
+        self._upcoming = sorted(zip(settlements, invocations, strict=True), reverse=True)
+        self._settled: list[int] = []
+
+    def advance_to(self, event: int) -> None:
+        while self._upcoming and self._upcoming[-1][0] < event:
+            _, write = self._upcoming.pop()
+            insort(self._settled, write)
+
+    def count_settled(self, invoked_after: int) -> int:
+        return len(self._settled) - bisect_right(self._settled, invoked_after)
+
+
+def _write_indexes(reads_from: ReadsFrom, writes: Sequence[int], positions: Sequence[int]) -> dict[int, int] | None:
     """Returns each write's log index (an upper bound for indeterminate ones), or None if any is missing.
 
     `positions` are all steps of one key, and `writes` its settled writes."""
-    found: dict[int, int] = {}
+    indexes: dict[int, int] = {}
     for position in positions:
         step = reads_from.steps[position]
         completion = step.operation.completion
@@ -156,14 +167,15 @@ def _indexes(reads_from: ReadsFrom, writes: Sequence[int], positions: Sequence[i
         if completion is None or completion.log_index is None:
             return None
         if step.writes is not None:
-            found[position] = completion.log_index
+            indexes[position] = completion.log_index
     for position in positions:  # an indeterminate write gets the lowest index at which it was read
-        source, completion = reads_from.source.get(position, INITIAL), reads_from.steps[position].operation.completion
+        source = reads_from.source.get(position, INITIAL)
+        completion = reads_from.steps[position].operation.completion
         if source != INITIAL and reads_from.steps[source].operation.returned == PENDING:
             if completion is None or completion.log_index is None:
                 return None
-            found[source] = min(completion.log_index, found.get(source, completion.log_index))
-    return found if all(position in found for position in writes) else None
+            indexes[source] = min(completion.log_index, indexes.get(source, completion.log_index))
+    return indexes if all(position in indexes for position in writes) else None
 
 
 def _by_index(
@@ -171,16 +183,17 @@ def _by_index(
 ) -> Iterator[StaleRead]:
     """Yields the stale reads of one key. For each read, it counts the acknowledged writes whose indexes are above
     that of the read's source, and had been reached when the read was invoked."""
-    certain = sorted(
+    acknowledged = sorted(
         (i, write) for write, i in indexes.items() if reads_from.steps[write].operation.returned != PENDING
     )
-    log_indexes = [index for index, _ in certain]
+    log_indexes = [index for index, _ in acknowledged]
     for read in reads:
         operation, source = reads_from.steps[read].operation, reads_from.source[read]
-        first_later = bisect_right(log_indexes, 0 if source == INITIAL else indexes[source])
+        source_index = 0 if source == INITIAL else indexes[source]
+        first_later = bisect_right(log_indexes, source_index)
         versions = bisect_right(log_indexes, reported.before(operation.invoked)) - first_later
         if versions > 0:
-            index, by = certain[first_later]
+            index, by = acknowledged[first_later]
             replaced_ns = reported.times[reported.first(index)]
             yield StaleRead(read, source, by, versions, operation.invoke.time - replaced_ns)
 
@@ -199,8 +212,8 @@ def summary(reads_from: ReadsFrom, stale: Sequence[StaleRead], measured: int) ->
     if stale:
         result["histogram_ms"] = _histogram([each.stale_ns / 1e6 for each in stale])
         result["operations"] = sorted(reads_from.steps[each.read].operation.invoked for each in stale)
-        result["worst"] = _worst(reads_from, max(stale, key=lambda each: (each.stale_ns, each.versions)))
-        result["most_versions"] = _worst(reads_from, max(stale, key=lambda each: (each.versions, each.stale_ns)))
+        result["worst"] = _describe(reads_from, max(stale, key=lambda each: (each.stale_ns, each.versions)))
+        result["most_versions"] = _describe(reads_from, max(stale, key=lambda each: (each.versions, each.stale_ns)))
     return result
 
 
@@ -218,9 +231,11 @@ def _histogram(values_ms: Sequence[float]) -> list[list[Any]]:
     return [[end, count] for end, count in zip((*BUCKETS_MS, None), counts, strict=True)][: last + 1]
 
 
-def _worst(reads_from: ReadsFrom, each: StaleRead) -> dict[str, Any]:
+def _describe(reads_from: ReadsFrom, each: StaleRead) -> dict[str, Any]:
     read, by = reads_from.steps[each.read].operation, reads_from.steps[each.by].operation
-    involved = [each.read, each.by, *([each.source] if each.source != INITIAL else [])]
+    involved = [each.read, each.by]
+    if each.source != INITIAL:
+        involved.append(each.source)
     writes = "1 later write" if each.versions == 1 else f"{each.versions:,} later writes"
     return {
         "milliseconds": round(each.stale_ns / 1e6, 3),

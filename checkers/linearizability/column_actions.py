@@ -1,13 +1,9 @@
 """Converts a register's operations to actions, as actions.py does, but with numpy arrays instead of objects.
 
-actions.py explains the actions. It remains the reference in the tests, and the fallback for appends.
+An *action* is what an operation means for the register: a READ, a WRITE, a CAS, or something IMPOSSIBLE. Each value is
+replaced by a *code*, which is a small integer. In an array, NONE means that there is no value, and NULL is JSON's null.
 
-`action_columns` is the entry point. It replaces each value by a code. A history of integers and nulls is converted
-without creating Python objects (`_IntegerReader`, `IntegerCodes`). Any other takes the slower `_GenericReader`.
-
-Both readers have the same methods. For given rows, `scalars` returns the values of reads or writes, `pairs` the
-expected and new values of compare-and-sets, and `actuals` a mask of those that did not match, with what they saw.
-`numbered` finally turns such values into codes. Method names call a code a number, as `Interner` does.
+`action_columns` is the entry point. actions.py remains the reference in the tests, and the fallback for appends.
 """
 
 from __future__ import annotations
@@ -59,22 +55,25 @@ class IntegerCodes:
     def __init__(self, initial: Hashable, columns: Sequence[Column]) -> None:
         """Indexes all values in `columns`, where NONE marks a missing value."""
         self._initial = initial
-        largest, count = max(int(column.max(initial=0)) for column in columns), sum(map(len, columns))
-        self._sorted: Column | None = None
+        largest = max(int(column.max(initial=0)) for column in columns)
+        count = sum(map(len, columns))
+        self._sparse_values: Column | None = None
         """The distinct values if they are sparse, or None if each value is its own position."""
         if largest > _SPARSE * count:
-            self._sorted = np.unique(np.concatenate([column[column >= 0] for column in columns]))
-        self._length = _RESERVED + (largest + 1 if self._sorted is None else len(self._sorted))
+            self._sparse_values = np.unique(np.concatenate([column[column >= 0] for column in columns]))
+            self._length = _RESERVED + len(self._sparse_values)
+        else:
+            self._length = _RESERVED + largest + 1
 
     def numbers(self, values: Column) -> Column:
         """Returns the code of each value."""
-        positions = values if self._sorted is None else np.searchsorted(self._sorted, values)
-        found: Column = positions + _RESERVED
-        found[values == NONE] = NONE
-        found[values == NULL] = INITIAL if self._initial is None else _NULL_CODE
+        positions = values if self._sparse_values is None else np.searchsorted(self._sparse_values, values)
+        codes: Column = positions + _RESERVED
+        codes[values == NONE] = NONE
+        codes[values == NULL] = INITIAL if self._initial is None else _NULL_CODE
         if isinstance(self._initial, int):
-            found[values == self._initial] = INITIAL
-        return found
+            codes[values == self._initial] = INITIAL
+        return codes
 
     def __len__(self) -> int:
         return self._length
@@ -90,14 +89,14 @@ class IntegerCodes:
             return _NULL_CODE
         if not isinstance(value, int) or value < 0:
             return None
-        if self._sorted is None:
+        if self._sparse_values is None:
             return value + _RESERVED if value + _RESERVED < self._length else None
-        at = int(np.searchsorted(self._sorted, value))
-        return at + _RESERVED if at < len(self._sorted) and self._sorted[at] == value else None
+        at = int(np.searchsorted(self._sparse_values, value))
+        return at + _RESERVED if at < len(self._sparse_values) and self._sparse_values[at] == value else None
 
     def all(self) -> list[Hashable]:
         """Returns all values, indexed by code."""
-        values = range(self._length - _RESERVED) if self._sorted is None else self._sorted.tolist()
+        values = range(self._length - _RESERVED) if self._sparse_values is None else self._sparse_values.tolist()
         return [self._initial, None, *values]
 
 
@@ -152,12 +151,55 @@ def action_columns(operations: Operations, initial: Value) -> ActionColumns | No
         return None
     for reader in _IntegerReader, _GenericReader:
         with contextlib.suppress(NonIntegerValue):
-            return _ColumnBuilder(operations, reader(operations, initial)).columns()
+            return _convert(operations, reader(operations, initial))
     return None
 
 
+def _convert(operations: Operations, reader: _IntegerReader | _GenericReader) -> ActionColumns:
+    """Raises NonIntegerValue if the reader cannot handle some value."""
+    is_ok = operations.outcome == OK
+    may_have_happened = operations.outcome != FAIL
+    kind = np.full(len(operations), _IRRELEVANT)
+    value = np.full(len(operations), NONE)
+    expected = np.full(len(operations), NONE)
+
+    reads = np.flatnonzero(operations.with_f(*READS) & is_ok)
+    kind[reads] = READ
+    value[reads] = reader.scalars(reads)
+
+    writes = np.flatnonzero(operations.with_f(*PUTS) & may_have_happened)
+    kind[writes] = WRITE
+    value[writes] = reader.scalars(writes)
+
+    cas = np.flatnonzero(operations.with_f("cas") & may_have_happened)
+    kind[cas] = CAS
+    expected[cas], value[cas] = reader.pairs(cas)
+
+    # A cas that leaves the value as it was is a read if it succeeded, and otherwise proves nothing.
+    unchanged = cas[expected[cas] == value[cas]]
+    kind[unchanged] = np.where(is_ok[unchanged], READ, _IRRELEVANT)
+
+    # A cas that did not match is a read of the value that it saw, which cannot be the expected one.
+    mismatched, actual = reader.mismatches(cas[is_ok[cas]])
+    kind[mismatched] = np.where(actual == expected[mismatched], IMPOSSIBLE, READ)
+    value[mismatched] = actual
+    expected[unchanged] = expected[mismatched] = NONE
+
+    value_codes, expected_codes, values = reader.encode(value, expected)
+    return ActionColumns(
+        kind=kind,
+        value=value_codes,
+        expected=expected_codes,
+        certain=operations.outcome != INFO,
+        invoked=operations.invoked,
+        returned=np.where(is_ok, operations.returned, PENDING),
+        row=np.arange(len(operations)),
+        values=values,
+    ).take(np.flatnonzero(kind != _IRRELEVANT))
+
+
 class _IntegerReader:
-    """A reader that takes integer and null values directly from arrays, and raises NonIntegerValue for other values."""
+    """Takes integers and nulls directly from arrays, which is fast. Raises NonIntegerValue for other values."""
 
     def __init__(self, operations: Operations, initial: Value) -> None:
         self._operations, self._initial = operations, initial
@@ -171,18 +213,20 @@ class _IntegerReader:
             raise NonIntegerValue
         return first, second
 
-    def actuals(self, rows: Column) -> tuple[Mask, Column]:
+    def mismatches(self, rows: Column) -> tuple[Column, Column]:
+        """Returns the rows whose cas did not match, and the value that each of them saw."""
         first, second = self._operations.integer_actuals(rows)
         present = first != ABSENT
-        return present, _scalars(first[present], second[present])
+        return rows[present], _scalars(first[present], second[present])
 
-    def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, IntegerCodes]:
+    def encode(self, value: Column, expected: Column) -> tuple[Column, Column, IntegerCodes]:
+        """Returns the codes of both columns, and the table of all codes."""
         values = IntegerCodes(self._initial, (value, expected))
         return values.numbers(value), values.numbers(expected), values
 
 
 def _scalars(first: Column, second: Column) -> Column:
-    """Takes the two arrays of `Values` (event_columns.py), and raises NonIntegerValue if they hold a pair."""
+    """A pair is stored in two arrays, and a scalar as (value, SCALAR). Raises NonIntegerValue if there is a pair."""
     if (second != SCALAR).any():
         raise NonIntegerValue
     return first
@@ -203,61 +247,15 @@ class _GenericReader:
             raise NonIntegerValue
         return self._numbers(list(map(itemgetter(0), pairs))), self._numbers(list(map(itemgetter(1), pairs)))
 
-    def actuals(self, rows: Column) -> tuple[Mask, Column]:
+    def mismatches(self, rows: Column) -> tuple[Column, Column]:
         actuals = self._operations.actuals(rows)
         present = np.fromiter((actual is not msgspec.UNSET for actual in actuals), np.bool_, len(rows))
-        return present, self._numbers([actual for actual in actuals if actual is not msgspec.UNSET])
+        return rows[present], self._numbers([actual for actual in actuals if actual is not msgspec.UNSET])
 
-    def numbered(self, value: Column, expected: Column) -> tuple[Column, Column, Interner]:
-        return value, expected, self._values
+    def encode(self, value: Column, expected: Column) -> tuple[Column, Column, Interner]:
+        return value, expected, self._values  # the other methods have returned codes already
 
     def _numbers(self, values: Sequence[Any]) -> Column:
         if not _PLAIN.issuperset(map(type, values)):
             return self._values.numbers(map(canonical, values))
         return self._values.numbers(values)
-
-
-class _ColumnBuilder:
-    """Builds the action columns. The constructor propagates NonIntegerValue from the reader."""
-
-    def __init__(self, operations: Operations, reader: _IntegerReader | _GenericReader) -> None:
-        self._operations = operations
-        self._reader = reader
-        self._not_failed = operations.outcome != FAIL
-        self._ok = operations.outcome == OK
-        self._kind = np.full(len(operations), _IRRELEVANT)
-        self._value = np.full(len(operations), NONE)
-        self._expected = np.full(len(operations), NONE)
-        self._set_scalars(READ, operations.with_f(*READS) & self._ok)
-        self._set_scalars(WRITE, operations.with_f(*PUTS) & self._not_failed)
-        self._compare_and_sets()
-
-    def _set_scalars(self, kind: int, which: Mask) -> None:
-        rows = np.flatnonzero(which)
-        self._kind[rows], self._value[rows] = kind, self._reader.scalars(rows)
-
-    def _compare_and_sets(self) -> None:
-        rows = np.flatnonzero(self._operations.with_f("cas") & self._not_failed)
-        expected, new = self._reader.pairs(rows)
-        ok = self._ok[rows]
-        same = expected == new
-        # A cas that leaves the value as it was is a read if it succeeded, and otherwise proves nothing.
-        self._kind[rows] = np.where(same, np.where(ok, READ, _IRRELEVANT), CAS)
-        self._value[rows] = new
-        self._expected[rows] = np.where(same, NONE, expected)
-        self._mismatches(rows[ok], expected[ok])
-
-    def _mismatches(self, rows: Column, expected: Column) -> None:
-        """Turns each cas that did not match into a read of the value that it saw, which cannot be the expected one."""
-        mismatch, actual = self._reader.actuals(rows)
-        rows = rows[mismatch]
-        self._kind[rows] = np.where(actual == expected[mismatch], IMPOSSIBLE, READ)
-        self._value[rows], self._expected[rows] = actual, NONE
-
-    def columns(self) -> ActionColumns:
-        operations, rows = self._operations, np.arange(len(self._operations))
-        returned = np.where(self._ok, operations.returned, PENDING)
-        certain = operations.outcome != INFO
-        value, expected, values = self._reader.numbered(self._value, self._expected)
-        all_actions = ActionColumns(self._kind, value, expected, certain, operations.invoked, returned, rows, values)
-        return all_actions.take(np.flatnonzero(self._kind != _IRRELEVANT))

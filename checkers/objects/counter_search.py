@@ -116,7 +116,7 @@ def decide(actions: Sequence[Action], budget: Budget, starts: Sequence[int] = (0
         sweep = _Sweep(timeline, starts, effort, budget)
         blocked = sweep.run()
         if blocked is None:
-            return Linearizable(timeline.unfold(sweep.frontiers[-1][0].path))
+            return Linearizable(timeline.linearization(sweep.frontiers[-1][0].path))
         if not sweep.truncated:
             return Violation([a for a in actions if a.certain and a.returned <= blocked.returned])
     raise AssertionError("the last effort is unlimited")
@@ -169,7 +169,12 @@ class _Timeline:
             more[self._index_of_amount[amount]] += 1
         return tuple(more)
 
-    def unfold(self, path: Step | None) -> list[Action]:
+    def unused_amounts(self, event: _Return, used: tuple[int, ...]) -> list[tuple[int, int]]:
+        """Returns (amount, count) for the indeterminate additions that have been invoked but not used."""
+        counts = zip(self.amounts, event.supply, used, strict=True)
+        return [(amount, invoked - taken) for amount, invoked, taken in counts if invoked > taken]
+
+    def linearization(self, path: Step | None) -> list[Action]:
         """Converts a path to a linearization, using the indeterminate additions in order of invocation."""
         steps = []
         while path is not None:
@@ -206,7 +211,7 @@ class _Sweep:
         self._work = 0
         self._work_limit = 0
         """The value of `_work` at which the current return has used up its share."""
-        self._subsets: dict[int, dict[int, list[int]]] = {}
+        self._subset_cache: dict[int, dict[int, list[int]]] = {}
         """The results of `_subsets_by_sum` for the current return, by the bit set of the additions."""
 
     def run(self) -> Action | None:
@@ -214,14 +219,17 @@ class _Sweep:
         oldest = 0  # the position of the oldest frontier that is still kept
         for position, event in enumerate(self._timeline.returns):
             min_cost = self.frontiers[-1][0].cost  # a frontier is sorted by cost
-            if not self._advance(position, min_cost + self._effort.slack) and not self._go_back(position, min_cost):
+            has_passed = self._advance(position, min_cost + self._effort.slack) or self._retry_at_higher_cost(
+                position, min_cost
+            )
+            if not has_passed:
                 return event.action
             while oldest < position - MAX_REWIND:
                 self.frontiers[oldest] = []
                 oldest += 1
         return None
 
-    def _go_back(self, position: int, min_cost: int) -> bool:
+    def _retry_at_higher_cost(self, position: int, min_cost: int) -> bool:
         """Repeats the returns since the blocked read's invocation with a growing cost. Returns False if none helps."""
         event = self._timeline.returns[position]
         first = max(event.first_overlapping, position - MAX_REWIND)
@@ -236,7 +244,7 @@ class _Sweep:
     def _advance(self, position: int, max_cost: int) -> bool:
         """Appends the frontier after the return at this position, or returns False if that return blocks."""
         event = self._timeline.returns[position]
-        self._subsets = {}
+        self._subset_cache = {}
         self._work_limit = self._work + self._effort.width * STEPS_PER_EVENT
         after = []
         todo = [each for each in self.frontiers[-1] if each.cost <= max_cost]
@@ -249,68 +257,74 @@ class _Sweep:
             if event.action.call.f == "add":
                 step = Step(path, position, event.action)
                 after.append(Configuration(value + _amount(event.action), done, used, cost, step, initial))
-            for successor in self._reads(current, position, max_cost - cost):
+            for successor in self._after_one_read(current, position, max_cost - cost):
                 if (state := successor.state) not in seen:
                     seen.add(state)
                     todo.append(successor)
         if after:
-            self.frontiers.append(self._narrow(after, event))
+            self.frontiers.append(self._prune(after, event))
         return bool(after)
 
-    def _reads(self, current: Configuration, position: int, cost_left: int) -> Iterator[Configuration]:
-        """Yields the configurations after one more read, whose cost is at most `cost_left` higher.
-
-        If some read needs no addition, that is the only choice."""
+    def _after_one_read(self, current: Configuration, position: int, cost_left: int) -> Iterator[Configuration]:
+        """Yields the configurations after one more read, whose cost is at most `cost_left` higher."""
         event = self._timeline.returns[position]
         value, done, used, cost, path, initial = current
         waiting = [(bit, read, cast(int, read.call.output)) for bit, read in event.reads if not done & bit]
         for bit, read, target in waiting:
-            if target == value:
+            if target == value:  # this read needs no addition, so no other choice can be better
                 yield Configuration(value, done | bit, used, cost, Step(path, position, read), initial)
                 return
         if not waiting or not self._spend_work():
             return
-        # Make up the difference to each read's value: first with open additions alone, then with indeterminate ones.
         subsets = self._subsets_by_sum(event, done)
         for bit, read, target in waiting:
-            for adds in subsets.get(target - value, ()):
+            for adds in subsets.get(target - value, ()):  # open additions alone make up the difference
                 yield Configuration(target, done | adds | bit, used, cost, Step(path, position, read, adds), initial)
-        if cost_left <= 0 or cost == sum(event.supply):  # no further indeterminate addition is allowed, or none exists
-            return
-        counts = zip(self._timeline.amounts, event.supply, used, strict=True)
-        available = [(amount, invoked - taken) for amount, invoked, taken in counts if invoked > taken]
+        if cost_left > 0 and cost < sum(event.supply):
+            yield from self._with_indeterminate_adds(current, position, waiting, cost_left)
+
+    def _with_indeterminate_adds(
+        self, current: Configuration, position: int, waiting: Sequence[tuple[int, Action, int]], cost_left: int
+    ) -> Iterator[Configuration]:
+        """Reaches each waiting read's value with any subset of the open additions, plus some indeterminate ones."""
+        event = self._timeline.returns[position]
+        value, done, used, cost, path, initial = current
+        available = self._timeline.unused_amounts(event, used)
+        subsets_by_sum = self._subsets_by_sum(event, done)
         for bit, read, target in waiting:
-            for total, choices in subsets.items():
-                for amounts in self._sums(target - value - total, available, cost_left):
+            for open_sum, subsets in subsets_by_sum.items():
+                for amounts in self._ways_to_sum(target - value - open_sum, available, cost_left):
                     now_used = self._timeline.plus(used, amounts)
-                    for adds in choices:
+                    for adds in subsets:
                         step = Step(path, position, read, adds, amounts)
                         yield Configuration(target, done | adds | bit, now_used, cost + len(amounts), step, initial)
 
     def _subsets_by_sum(self, event: _Return, done: int) -> dict[int, list[int]]:
         """Returns the subsets of the open additions that are not done, as bit sets by their sum."""
         adds = [(bit, _amount(add)) for bit, add in event.adds if not done & bit]
-        key = sum(bit for bit, _ in adds)
-        if key not in self._subsets:
-            subsets = [(0, 0)]  # pairs of a sum and a bit set, beginning with the empty subset
-            last_bit_of: dict[int, int] = {}
-            for bit, amount in adds:
-                # Equal amounts are taken in order of return. So an addition extends only the subsets that contain the
-                # previous addition of its amount, if there is one.
-                required = last_bit_of.get(amount, 0)
-                if self._spend_work(len(subsets) // 4):  # a unit of work stands for four subsets
-                    subsets += [(total + amount, bits | bit) for total, bits in subsets if bits & required == required]
-                last_bit_of[amount] = bit
-            by_sum = self._subsets[key] = {}
-            for total, bits in subsets:
+        all_bits = sum(bit for bit, _ in adds)
+        if all_bits not in self._subset_cache:
+            by_sum = self._subset_cache[all_bits] = {}
+            for total, bits in self._enumerate_subsets(adds):
                 by_sum.setdefault(total, []).append(bits)
-        return self._subsets[key]
+        return self._subset_cache[all_bits]
 
-    def _sums(self, total: int, available: Sequence[tuple[int, int]], cost_left: int) -> Iterator[Amounts]:
+    def _enumerate_subsets(self, adds: Sequence[tuple[int, int]]) -> list[tuple[int, int]]:
+        """Returns each subset's sum and bit set. Of two equal amounts, the second is never taken without the first."""
+        subsets = [(0, 0)]  # the empty subset
+        last_bit_of_amount: dict[int, int] = {}
+        for bit, amount in adds:
+            required = last_bit_of_amount.get(amount, 0)
+            if self._spend_work(len(subsets) // 4):  # a unit of work stands for four subsets
+                subsets += [(total + amount, bits | bit) for total, bits in subsets if bits & required == required]
+            last_bit_of_amount[amount] = bit
+        return subsets
+
+    def _ways_to_sum(self, total: int, available: Sequence[tuple[int, int]], cost_left: int) -> Iterator[Amounts]:
         """Yields ways to make up `total` from at most `cost_left` indeterminate additions.
 
-        `available` has (amount, count) pairs, largest magnitude first. Ways in which a part sums to zero are not
-        needed, so those with both an amount and its negative are skipped."""
+        `available` has (amount, count) pairs, largest magnitude first. For a total of 4, [(2, 2), (1, 2)] gives
+        (2, 2) and (2, 1, 1)."""
         # The bounds of what the amounts from each index on can add up to.
         lowest = _suffix_sums([min(0, amount * count) for amount, count in available])
         highest = _suffix_sums([max(0, amount * count) for amount, count in available])
@@ -322,7 +336,7 @@ class _Sweep:
             for index, (amount, count) in enumerate(islice(available, first_index, None), first_index):
                 if abs(missing) > max_times * abs(amount) or not lowest[index] <= missing <= highest[index]:
                     break  # neither this amount nor the smaller ones can make up what is missing
-                if -amount in taken:
+                if -amount in taken:  # the two would cancel out
                     continue
                 for times in range(1, min(count, max_times) + 1):
                     if missing == times * amount:
@@ -342,28 +356,30 @@ class _Sweep:
         self._work += units
         return True
 
-    def _narrow(self, found: list[Configuration], event: _Return) -> list[Configuration]:
+    def _prune(self, candidates: list[Configuration], event: _Return) -> list[Configuration]:
         """Drops dominated configurations, and keeps the cheapest of the rest."""
-        if len(found) == 1:
-            return found
+        if len(candidates) == 1:
+            return candidates
         reads = sum(bit for bit, _ in event.reads)
-        # Put the cheapest and least restricted first, so that a configuration precedes those that it dominates.
-        found.sort(key=lambda each: (each.cost, _restrictions(each, reads).bit_count(), _scarcity(each, event)))
-        by_value: dict[tuple[int, int], list[Configuration]] = {}
+
+        def dominant_first(candidate: Configuration) -> tuple[int, int, float]:
+            return candidate.cost, _restrictions(candidate, reads).bit_count(), _scarcity(candidate, event)
+
+        frontier = []
+        frontier_by_value: dict[tuple[int, int], list[Configuration]] = {}
         variants: Counter[tuple[int, int]] = Counter()
-        kept = []
-        for each in found:
-            rivals = by_value.setdefault((each.initial, each.value), [])
-            if any(_dominates(other, each, reads) for other in rivals[:MAX_COMPARED]):
+        for candidate in sorted(candidates, key=dominant_first):
+            same_value = frontier_by_value.setdefault((candidate.initial, candidate.value), [])
+            if any(_dominates(other, candidate, reads) for other in same_value[:MAX_COMPARED]):
                 continue
-            variants[each.value, each.done] += 1
-            if variants[each.value, each.done] <= self._effort.variants:
-                rivals.append(each)
-                kept.append(each)
-            if len(kept) > self._effort.width:
+            variants[candidate.value, candidate.done] += 1
+            if variants[candidate.value, candidate.done] <= self._effort.variants:
+                same_value.append(candidate)
+                frontier.append(candidate)
+            if len(frontier) > self._effort.width:
                 self.truncated = True
                 break
-        return kept
+        return frontier
 
 
 def _scarcity(each: Configuration, event: _Return) -> float:

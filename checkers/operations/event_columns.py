@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain, count
 from struct import Struct
-from typing import Any, Final, overload
+from typing import Any, Final, NamedTuple, overload
 
 import msgspec
 import numpy as np
@@ -32,7 +32,7 @@ CHUNK_BYTES: Final = 1 << 17
 INVOKE, OK, FAIL, INFO = range(4)
 """The codes of event types."""
 NULL, SCALAR, ABSENT, OTHER = range(-(2**63), -(2**63) + 4)
-"""The special entries of a `Values` column, which explains them."""
+"""Markers in a column of values, below all real numbers: null, "not a pair", a missing field, and any other value."""
 _BULKY: Final = ("send", "poll")
 """The operations whose values are not worth keeping: they are large, and no checker reads them from the columns."""
 
@@ -103,7 +103,7 @@ class Values:
         self.first, self.second = np.full(length, ABSENT), np.full(length, SCALAR)
         self._objects: dict[int, Any] = {}
         self.load: Callable[[int], Any] = self._objects.__getitem__
-        """Returns the value of a row that was forgotten."""
+        """Provides a row's value after `forget`. `LazyEvents` sets it to a function that decodes the row's line."""
 
     def forget(self, rows: Column) -> None:
         """Frees the objects of these rows. `load` must be able to provide them again."""
@@ -117,14 +117,14 @@ class Values:
         """Stores `values[i]` in the row `rows[i]`."""
         self.first[rows] = _scalars(values)
         # Of the values that are not scalars, pairs may fit into the arrays. Whatever then remains is kept as an object.
-        others = self._indexes_of_others(rows)
-        pairs = [i for i in others if type(values[i]) is list and len(values[i]) == 2]
+        unstored = self._positions_marked_other(rows)
+        pairs = [i for i in unstored if type(values[i]) is list and len(values[i]) == 2]
         if pairs:
             self._put_pairs(rows[_column(pairs)], [values[i] for i in pairs])
-            others = self._indexes_of_others(rows)
-        self._objects.update(zip(rows[others].tolist(), [values[i] for i in others], strict=True))
+            unstored = self._positions_marked_other(rows)
+        self._objects.update(zip(rows[unstored].tolist(), [values[i] for i in unstored], strict=True))
 
-    def _indexes_of_others(self, rows: Column) -> list[int]:
+    def _positions_marked_other(self, rows: Column) -> list[int]:
         indexes: list[int] = np.flatnonzero(self.first[rows] == OTHER).tolist()
         return indexes
 
@@ -139,8 +139,8 @@ class Values:
         """Returns the values of these rows. A missing one is `msgspec.UNSET`."""
         first, second = self.first[rows], self.second[rows]
         values: list[Any] = first.tolist()
-        for i in np.flatnonzero(first <= OTHER).tolist():  # the special entries are the smallest
-            values[i] = self._resolve(values[i], int(rows[i]))
+        for i in np.flatnonzero(first <= OTHER).tolist():  # OTHER is the largest marker
+            values[i] = self._value_of_marker(values[i], int(rows[i]))
         pairs = np.flatnonzero(second != SCALAR)
         for i, element in zip(pairs.tolist(), second[pairs].tolist(), strict=True):
             values[i] = [values[i], None if element == NULL else element]
@@ -167,10 +167,10 @@ class Values:
             mask[row] = is_null_first_pair(self._object(int(rows[row])))
         return mask
 
-    def _resolve(self, sentinel: int, row: int) -> Any:
-        if sentinel == NULL:
+    def _value_of_marker(self, marker: int, row: int) -> Any:
+        if marker == NULL:
             return None
-        return msgspec.UNSET if sentinel == ABSENT else self._object(row)
+        return msgspec.UNSET if marker == ABSENT else self._object(row)
 
 
 class EventColumns:
@@ -179,10 +179,13 @@ class EventColumns:
     `type` holds INVOKE, OK, FAIL or INFO. `process`, `f`, `key` and `read` hold numbers from the matching interner."""
 
     def __init__(self, length: int) -> None:
-        self.index, self.time, self.key = (np.empty(length, np.int64) for _ in range(3))
-        self.process, self.f, self.read = (np.empty(length, np.int32) for _ in range(3))
+        self.index = np.empty(length, np.int64)
+        self.time = np.empty(length, np.int64)
         self.type = np.empty(length, np.int8)
-        self.processes, self.fs, self.keys, self.reads = Interner(), Interner(), Interner(), Interner(None)
+        self.process, self.processes = np.empty(length, np.int32), Interner()
+        self.f, self.fs = np.empty(length, np.int32), Interner()
+        self.key, self.keys = np.empty(length, np.int64), Interner()
+        self.read, self.reads = np.empty(length, np.int32), Interner(None)
         self.values, self.actuals = Values(length), Values(length)
 
     @classmethod
@@ -217,10 +220,9 @@ class EventColumns:
 
 
 def codes(types: Iterable[EventType], length: int) -> Column:
-    """Converts event types to column codes. Compares by identity, because hashing an enum calls Python code."""
-    invoke, ok, fail = EventType.INVOKE, EventType.OK, EventType.FAIL
-    numbers = [INVOKE if each is invoke else OK if each is ok else FAIL if each is fail else INFO for each in types]
-    return np.frombuffer(bytes(numbers), np.uint8, length).astype(np.int64)
+    """Converts event types to column codes. Searching a tuple is faster than hashing an enum."""
+    types_by_code = (EventType.INVOKE, EventType.OK, EventType.FAIL, EventType.INFO)
+    return np.frombuffer(bytes(map(types_by_code.index, types)), np.uint8, length).astype(np.int64)
 
 
 class LazyEvents(Sequence[Event]):
@@ -241,19 +243,20 @@ class LazyEvents(Sequence[Event]):
 
         Returns None if a line is blank or out of sequence, and raises if one is malformed.
         """
-        chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
-        line_ends = [begin + _line_ends(chunk) for begin, chunk in chunks]
-        length = sum(map(len, line_ends))
-        lazy = cls(data, np.concatenate([[0], *line_ends]), EventColumns(length))
+        chunks = list(_chunks(data, end))
+        line_starts = np.concatenate([[0], *(chunk.line_ends for chunk in chunks)])
+        length = len(line_starts) - 1
+        lazy = cls(data, line_starts, EventColumns(length))
         row = 0
-        for (_, chunk), lines in zip(chunks, line_ends, strict=True):
-            events = lazy._decode_chunk(chunk)
-            if len(events) != len(lines):
+        for chunk in chunks:
+            events = lazy._decode_chunk(chunk.content)
+            if len(events) != len(chunk.line_ends):  # the decoder skips blank lines
                 return None
             lazy.columns.put(row, events)
             lazy._forget_bulky_values(row, row + len(events))
             row += len(events)
-        return lazy if np.array_equal(lazy.columns.index, np.arange(length)) else None
+        is_in_sequence = np.array_equal(lazy.columns.index, np.arange(length))
+        return lazy if is_in_sequence else None
 
     def _forget_bulky_values(self, first_row: int, end_row: int) -> None:
         if bulky := self.columns.fs.known(_BULKY):
@@ -326,10 +329,18 @@ def _line_ends(chunk: memoryview) -> Column:
     return np.append(newlines + 1, len(chunk))
 
 
-def _chunks(data: bytes, end: int) -> Iterator[tuple[int, int]]:
-    """Yields byte ranges of about CHUNK_BYTES that end at line boundaries."""
+class _Chunk(NamedTuple):
+    content: memoryview
+    line_ends: Column
+    """The offset in the whole file after each line of the chunk."""
+
+
+def _chunks(data: bytes, end: int) -> Iterator[_Chunk]:
+    """Splits the data before `end` into whole lines of about CHUNK_BYTES in total."""
     begin = 0
     while begin < end:
-        stop = data.find(b"\n", begin + CHUNK_BYTES, end) + 1 or end
-        yield begin, stop
+        newline = data.find(b"\n", begin + CHUNK_BYTES, end)
+        stop = end if newline < 0 else newline + 1
+        content = memoryview(data)[begin:stop]
+        yield _Chunk(content, begin + _line_ends(content))
         begin = stop

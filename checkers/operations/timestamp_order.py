@@ -27,7 +27,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.events import NEMESIS, Event
-from raftstorm.checkers.history import History, HistoryError, as_lazy_events
+from raftstorm.checkers.history import History, HistoryError, Operation, as_lazy_events
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict, merge
 
 ORDERS: Final = ("lines", "time")
@@ -44,6 +44,8 @@ class Interval(msgspec.Struct, gc=False):
     """None if the operation never completed."""
 
 
+Point = int
+"""Point 2i is the start of interval i, and point 2i + 1 is its end."""
 Endpoint = tuple[int, bool, int]
 """An invocation or completion: the position of its interval, whether it is the end, and its process number."""
 
@@ -89,26 +91,30 @@ def interleave(
     favored: int | None = None,
     tiebreak: Callable[[Handover], int] | None = None,
 ) -> Timeline:
-    """Returns the endpoints of closed intervals in history order. Concurrent ones get different process numbers.
-
-    With a `tiebreak`, all handovers are kept, in that order. Otherwise, if `own_order` is true, the handovers of one
-    client are kept at each instant, preferably those of `favored`. If it is false, none are kept."""
-    handovers = _handovers(intervals, _by_start_and_end(intervals))
-    if tiebreak is not None:
-        kept = _sorted_handovers(handovers, tiebreak)
-    else:
-        kept = _one_client_per_instant(handovers, favored) if own_order else []
-    # Point 2i is the start of interval i, and point 2i + 1 is its end. Ranks order the points of one instant: first
-    # the other starts, then the end and the start of each kept handover, and last the other ends.
-    ranks = [0, 2 * len(kept) + 1] * len(intervals)
-    for rank, each in enumerate(kept):
-        ranks[2 * each.ended + 1], ranks[2 * each.started] = 2 * rank + 1, 2 * rank + 2
-    times: list[Any] = [time for interval in intervals for time in (interval.start, interval.end)]
-    points = sorted((point for point, time in enumerate(times) if time is not None), key=ranks.__getitem__)
-    points.sort(key=times.__getitem__)  # the sort is stable, so equal times stay in the order of their ranks
+    """Returns the endpoints of closed intervals in history order. Concurrent ones get different process numbers."""
+    handovers = _handovers(intervals)
+    if tiebreak is not None:  # a strict history
+        kept_handovers = _sorted_handovers(handovers, tiebreak)
+    elif own_order:  # a relaxed history
+        kept_handovers = _one_client_per_instant(handovers, favored)
+    else:  # a process may stand for several clients, so its handovers prove nothing
+        kept_handovers = []
+    points = _sorted_points(intervals, kept_handovers)
     numbers, clients = _number_processes(intervals, points)
     endpoints = ((point // 2, point % 2 == 1, numbers[point // 2]) for point in points)
-    return Timeline(endpoints, clients, len(kept) == len(handovers))
+    return Timeline(endpoints, clients, complete=len(kept_handovers) == len(handovers))
+
+
+def _sorted_points(intervals: Sequence[Interval], handovers: Sequence[Handover]) -> list[Point]:
+    """Sorts the starts and ends by time. At one instant, starts precede ends, with the handovers between them."""
+    handover_points = []
+    for handover in handovers:
+        handover_points += [2 * handover.ended + 1, 2 * handover.started]
+    in_handover = set(handover_points)
+    times: list[Any] = [time for interval in intervals for time in (interval.start, interval.end)]
+    starts = [point for point in range(0, len(times), 2) if point not in in_handover]
+    ends = [point for point in range(1, len(times), 2) if point not in in_handover and times[point] is not None]
+    return sorted(starts + handover_points + ends, key=times.__getitem__)  # the sort is stable
 
 
 def _one_client_per_instant(handovers: Sequence[Handover], favored: int | None) -> list[Handover]:
@@ -121,12 +127,15 @@ def _one_client_per_instant(handovers: Sequence[Handover], favored: int | None) 
 
 
 def _sorted_handovers(handovers: Sequence[Handover], tiebreak: Callable[[Handover], int]) -> list[Handover]:
-    """Sorts handovers by the tiebreak. A running maximum keeps those of one client at one instant in order."""
-    highest: dict[tuple[int, int], int] = {}
+    """Sorts handovers by the tiebreak, but never reorders the handovers of one client at one instant."""
+    previous_rank: dict[tuple[int, int], int] = {}
     ranks = {}
-    for each in handovers:
-        rank = max(tiebreak(each), highest.get((each.time, each.process), tiebreak(each)))
-        ranks[each] = highest[each.time, each.process] = rank
+    for handover in handovers:
+        group = (handover.time, handover.process)
+        rank = tiebreak(handover)
+        if group in previous_rank:
+            rank = max(rank, previous_rank[group])
+        ranks[handover] = previous_rank[group] = rank
     return sorted(handovers, key=ranks.__getitem__)
 
 
@@ -135,30 +144,37 @@ def _by_start_and_end(intervals: Sequence[Interval]) -> list[int]:
     return sorted(range(len(intervals)), key=keys.__getitem__)
 
 
-def _handovers(intervals: Sequence[Interval], order: Sequence[int]) -> list[Handover]:
+def _handovers(intervals: Sequence[Interval]) -> list[Handover]:
     """Finds the handovers. A process whose operations overlap is not one sequential client, and has none."""
-    handovers, overlapping = [], set()
-    previous: dict[int, int] = {}
-    for at in order:
-        process, start = intervals[at].process, intervals[at].start
-        if process is not None:
-            if process in previous and (ended := intervals[previous[process]].end) is not None:
-                if ended == start:
-                    handovers.append(Handover(start, process, previous[process], at))
-                elif ended > start:
-                    overlapping.add(process)
-            previous[process] = at
-    return [each for each in handovers if each.process not in overlapping]
+    handovers = []
+    overlapping_processes = set()
+    latest_by_process: dict[int, int] = {}
+    for position in _by_start_and_end(intervals):
+        process, start = intervals[position].process, intervals[position].start
+        if process is None:
+            continue
+        if process in latest_by_process:
+            previous = latest_by_process[process]
+            previous_end = intervals[previous].end
+            if previous_end == start:
+                handovers.append(Handover(start, process, ended=previous, started=position))
+            elif previous_end is not None and previous_end > start:
+                overlapping_processes.add(process)
+        latest_by_process[process] = position
+    return [handover for handover in handovers if handover.process not in overlapping_processes]
 
 
-def _number_processes(intervals: Sequence[Interval], points: Sequence[int]) -> tuple[list[int], dict[int, int]]:
+def _number_processes(intervals: Sequence[Interval], points: Sequence[Point]) -> tuple[list[int], dict[int, int]]:
     """Gives each interval its own process number, or a spare one if that is busy.
 
     Returns the numbers, and the client that each spare number stands for."""
+    processes = {interval.process for interval in intervals if interval.process is not None}
     # For each client, a stack of its process numbers that have no open operation.
-    idle = {process: [] if process is None else [process] for process in {each.process for each in intervals}}
-    spare = count(1 + max((process for process in idle if process is not None), default=-1))
-    numbers, clients = [0] * len(intervals), {}
+    idle: dict[int | None, list[int]] = {process: [process] for process in processes}
+    idle[None] = []  # intervals without a process get only spare numbers
+    spare = count(1 + max(processes, default=-1))
+    numbers = [0] * len(intervals)
+    clients = {}
     for point in points:
         at, is_end = point // 2, point % 2
         process = intervals[at].process
@@ -221,40 +237,40 @@ def sort_by_time(history: History) -> History:
 
 
 def _reorder(history: History, times: Sequence[int], **options: Any) -> tuple[History, list[int]]:
-    """Interleaves the operations anew. Also returns each event's previous index."""
-    operations = [*history.operations]
+    """Orders the events by `times`, with the `options` of `interleave`. Also returns each event's previous index."""
+    operations = list(history.operations)
     if not history.conflicting_times:  # the lines give the order of a client's operations that have no duration
         operations.sort(key=lambda op: history.line_of(op.invoked), reverse=history.mapping.get("ties") == ["reversed"])
-    intervals = [
-        Interval(
-            history.split_clients.get(op.process, op.process),  # joins the parts of a split client again
-            times[op.invoked],
-            None if op.completion is None else times[op.completion.index],
-        )
-        for op in operations
-    ]
-    timeline = interleave(intervals, **options)
-    placed = [(event, event.process) for event in history.nemesis]
-    for at, is_end, process in timeline.endpoints:
-        op = operations[at]
-        placed.append((op.completion if is_end and op.completion else op.invoke, process))
-    placed.sort(key=lambda each: times[each[0].index])
+    timeline = interleave([_interval(history, op, times) for op in operations], **options)
+
+    process_by_index = {event.index: event.process for event in history.nemesis}
+    for position, is_end, process in timeline.endpoints:
+        op = operations[position]
+        event = op.completion if is_end and op.completion else op.invoke
+        process_by_index[event.index] = process
+    old_indexes = sorted(process_by_index, key=times.__getitem__)
+    old_events = list(history.events)
     events = [
-        msgspec.structs.replace(event, index=at, time=times[event.index], process=process)
-        for at, (event, process) in enumerate(placed)
+        msgspec.structs.replace(old_events[old], index=new, time=times[old], process=process_by_index[old])
+        for new, old in enumerate(old_indexes)
     ]
-    origins = [event.index for event, _ in placed]
-    reordered = replace(history, events=events, lines=[*map(history.line_of, origins)], conflicting_times=())
-    return timeline.annotate(reordered), origins
+    reordered = replace(history, events=events, lines=[*map(history.line_of, old_indexes)], conflicting_times=())
+    return timeline.annotate(reordered), old_indexes
+
+
+def _interval(history: History, op: Operation, times: Sequence[int]) -> Interval:
+    client = history.split_clients.get(op.process, op.process)  # joins the parts of a split client again
+    end = None if op.completion is None else times[op.completion.index]
+    return Interval(client, times[op.invoked], end)
 
 
 def check_both_orders(history: History, check: Check) -> list[Result]:
     """Checks in line order, and also in time order if that differs. Raises HistoryError if the verdicts disagree."""
-    results = _check_own_orders(history, check)
+    results = _check_with_handovers(history, check)
     by_lines = verdict_of(results)
     if not history.conflicting_times or by_lines is Verdict.UNKNOWN:
         return results
-    by_time = verdict_of(_check_own_orders(sort_by_time(history), check))
+    by_time = verdict_of(_check_with_handovers(sort_by_time(history), check))
     if by_time is not by_lines:
         raise HistoryError(
             _first_backward_line(history, history.conflicting_times) or 1,
@@ -264,12 +280,9 @@ def check_both_orders(history: History, check: Check) -> list[Result]:
     return results
 
 
-def _check_own_orders(history: History, check: Check) -> list[Result]:
-    """Checks a history that may be relaxed (see the module's docstring).
-
-    It is valid if some strict history is. It is invalid if it has an anomaly itself, or has one when one particular
-    client's handovers are kept. Otherwise the verdict is unknown."""
-    if not history.split_clients:
+def _check_with_handovers(history: History, check: Check) -> list[Result]:
+    """Looks for a conclusive result: a pass of a strict history, or an anomaly in the relaxed `history`."""
+    if not history.split_clients:  # no handover was left out, so the history is exact
         return check(history)
     times = [event.time for event in history.events]
     strict, _ = _reorder(history, times, tiebreak=TIEBREAKS[0])
@@ -285,30 +298,40 @@ def _check_own_orders(history: History, check: Check) -> list[Result]:
         if verdict_of(strict_results) is not Verdict.INVALID:
             return strict_results
 
+    # Every strict history is invalid, and the relaxed one is valid.
     blamed = [strict.events[at] for anomaly in _anomalies(strict_results) for at in anomaly.operations]
-    has_one_client = len({op.process for op in history.operations} - history.split_clients.keys()) == 1
-    if not has_one_client and (proof := _prove_anomaly(history, times, blamed, check)):
+    if proof := _prove_anomaly(history, times, blamed, check):
         return proof
-    # A lone client's handovers are left out only if the file does not prove that it is one client.
-    field = history.mapping.get("process", ["process"])[0]
-    remedy = f"pass --map process={field} if one client ran them" if has_one_client else "record finer timestamps"
     line = strict.line_of(blamed[-1].index) if blamed else 1
-    return withhold(
-        relaxed_results,
+    return withhold(relaxed_results, _equal_timestamps_advice(history, line))
+
+
+def _has_one_client(history: History) -> bool:
+    return len({op.process for op in history.operations} - history.split_clients.keys()) == 1
+
+
+def _equal_timestamps_advice(history: History, line: int) -> str:
+    field = history.mapping.get("process", ["process"])[0]
+    remedy = "record finer timestamps"
+    if _has_one_client(history):
+        remedy = f"pass --map process={field} if one client ran them"
+    return (
         f"the verdict depends on the order of operations with equal timestamps, near line {line}: {remedy}, or pass "
-        f"--map ignore={field} to treat them as concurrent",
+        f"--map ignore={field} to treat them as concurrent"
     )
 
 
 def _prove_anomaly(history: History, times: Sequence[int], blamed: Sequence[Event], check: Check) -> list[Result]:
     """Keeps the handovers of each client of the `blamed` events in turn. Returns the first invalid results, if any."""
+    if _has_one_client(history):
+        return []  # its handovers were left out because the file does not prove that it is one client
     suspects = [*dict.fromkeys(event.process for event in reversed(blamed))]
     for process in suspects[:MAX_SUSPECTS]:
-        candidate, origins = _reorder(history, times, favored=process)
+        candidate, old_indexes = _reorder(history, times, favored=process)
         results = check(candidate)
         if verdict_of(results) is Verdict.INVALID:
             for anomaly in _anomalies(results):  # they must refer to the events of `history`, not of the candidate
-                anomaly.operations = [origins[at] for at in anomaly.operations]
+                anomaly.operations = [old_indexes[at] for at in anomaly.operations]
             return results
     return []
 

@@ -19,8 +19,10 @@ from __future__ import annotations
 
 import heapq
 from bisect import bisect_right
+from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import count
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
@@ -48,7 +50,7 @@ class LinearizableByIndex:
     name: str = "linearizable-by-index"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        return _not_reported(self.name, recording) or _check(self.name, recording, _global_regressions)
+        return _skip_if_unindexed(self.name, recording) or _check(self.name, recording, _global_regressions)
 
 
 @dataclass(frozen=True)
@@ -59,7 +61,7 @@ class StaleByIndex:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         # A stale read may have any index, so this mode needs no check of its own.
-        return _not_reported(self.name, recording) or _check(self.name, recording, lambda completed: iter(()))
+        return _skip_if_unindexed(self.name, recording) or _check(self.name, recording, lambda completed: iter(()))
 
 
 def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> list[Anomaly]:
@@ -78,7 +80,7 @@ def find_index_anomalies(operations: Sequence[Operation], *, replay: bool) -> li
     return found
 
 
-def _not_reported(name: str, recording: Recording) -> Result | None:
+def _skip_if_unindexed(name: str, recording: Recording) -> Result | None:
     """Returns the result of a skipped check if some response has no log index, and otherwise None."""
     completed = [op for op in recording.history.operations if op.outcome is EventType.OK]
     unindexed = sum(op.log_index is None for op in completed)
@@ -126,7 +128,7 @@ def _ambiguous_write(all_steps: Sequence[Step]) -> Step | None:
     return None
 
 
-def _required_index(op: Operation) -> int:
+def _log_index(op: Operation) -> int:
     index = op.log_index
     assert index is not None
     return index
@@ -140,13 +142,13 @@ def _is_entry(op: Operation) -> bool:
 def _shared_indexes(completed: Sequence[Operation]) -> Iterator[Anomaly]:
     first_by_index: dict[int, Operation] = {}
     for op in filter(_is_entry, completed):
-        other = first_by_index.setdefault(_required_index(op), op)
+        other = first_by_index.setdefault(_log_index(op), op)
         if other is not op:
             yield Anomaly(
                 kind="shared-index",
                 key=op.key,
                 operations=[other.invoked, op.invoked],
-                text=f"{with_key(other)} and {with_key(op)}, and both got log index {_required_index(op)}",
+                text=f"{with_key(other)} and {with_key(op)}, and both got log index {_log_index(op)}",
             )
 
 
@@ -154,22 +156,22 @@ def _session_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
     highest: dict[int, Operation] = {}
     for op in completed:
         before = highest.get(op.process)
-        if before is not None and not _is_entry(op) and _required_index(op) < _required_index(before):
-            yield _regression(op, before, "index-went-back", f"it had already seen log index {_required_index(before)}")
-        if before is None or _required_index(op) > _required_index(before):
+        if before is not None and not _is_entry(op) and _log_index(op) < _log_index(before):
+            yield _regression(op, before, "index-went-back", f"it had already seen log index {_log_index(before)}")
+        if before is None or _log_index(op) > _log_index(before):
             highest[op.process] = op
 
 
 def _global_regressions(completed: Sequence[Operation]) -> Iterator[Anomaly]:
-    seen = _seen_before(completed)
+    seen = _highest_before_invocations(completed)
     for op in completed:
         before = seen.get(op.invoked)
-        if before is not None and not _is_entry(op) and _required_index(op) < _required_index(before):
-            yield _regression(op, before, "index-behind", f"log index {_required_index(before)} had been reported")
+        if before is not None and not _is_entry(op) and _log_index(op) < _log_index(before):
+            yield _regression(op, before, "index-behind", f"log index {_log_index(before)} had been reported")
 
 
 def _regression(op: Operation, before: Operation, kind: str, earlier_fact: str) -> Anomaly:
-    text = f"{with_key(op)}{_where(op)}, at log index {_required_index(op)}, after {earlier_fact}: {with_key(before)}"
+    text = f"{with_key(op)}{_where(op)}, at log index {_log_index(op)}, after {earlier_fact}: {with_key(before)}"
     return Anomaly(kind=kind, key=op.key, operations=[before.invoked, op.invoked], text=text)
 
 
@@ -177,7 +179,7 @@ def _where(op: Operation) -> str:
     return f" on {op.node}" if op.node else ""
 
 
-def _seen_before(operations: Sequence[Operation]) -> dict[int, Operation]:
+def _highest_before_invocations(operations: Sequence[Operation]) -> dict[int, Operation]:
     """Maps each invocation index to the completed operation with the highest log index at that point."""
     responses = sorted((op for op in operations if op.outcome is EventType.OK), key=lambda op: op.returned)
     found: dict[int, Operation] = {}
@@ -185,7 +187,7 @@ def _seen_before(operations: Sequence[Operation]) -> dict[int, Operation]:
     position = 0
     for op in operations:
         while position < len(responses) and responses[position].returned < op.invoked:
-            if highest is None or _required_index(responses[position]) > _required_index(highest):
+            if highest is None or _log_index(responses[position]) > _log_index(highest):
                 highest = responses[position]
             position += 1
         if highest is not None:
@@ -194,16 +196,16 @@ def _seen_before(operations: Sequence[Operation]) -> dict[int, Operation]:
 
 
 def _real_time_violations(completed: Sequence[Operation]) -> Iterator[Anomaly]:
-    seen = _seen_before(completed)
+    seen = _highest_before_invocations(completed)
     for op in filter(_is_entry, completed):
         before = seen.get(op.invoked)
-        if before is not None and _required_index(before) >= _required_index(op):
+        if before is not None and _log_index(before) >= _log_index(op):
             yield Anomaly(
                 kind="write-order",
                 key=op.key,
                 operations=[before.invoked, op.invoked],
-                text=f"{with_key(op)} at log index {_required_index(op)}, invoked only after log index "
-                f"{_required_index(before)} had been reported: {with_key(before)}",
+                text=f"{with_key(op)} at log index {_log_index(op)}, invoked only after log index "
+                f"{_log_index(before)} had been reported: {with_key(before)}",
             )
 
 
@@ -216,108 +218,6 @@ class _Observation:
     step: Step
 
 
-def _replay(operations: Sequence[Operation], all_steps: Sequence[Step]) -> Iterator[Anomaly]:
-    by_key: dict[str | None, list[Step]] = {}
-    for step in all_steps:
-        by_key.setdefault(step.key, []).append(step)
-    seen_before = _seen_before(operations)
-    windows: list[Window] = []
-    for key_steps in by_key.values():
-        yield from _replay_key(key_steps, seen_before, windows)
-    taken = {_required_index(op) for op in operations if op.outcome is EventType.OK and _is_entry(op)}
-    yield from assign_indexes(windows, taken)
-
-
-def _replay_key(
-    key_steps: Sequence[Step], seen_before: dict[int, Operation], windows: list[Window]
-) -> Iterator[Anomaly]:
-    """Replays one key's observations in log order. Adds to `windows` for each indeterminate write that was observed.
-
-    `holder` is the write whose value the key currently has, and the next write must have an index greater than `above`.
-    """
-    certain = [step for step in key_steps if step.operation.outcome is EventType.OK]
-    placed = sorted(
-        (step for step in certain if step.writes is not None), key=lambda step: _required_index(step.operation)
-    )
-    write_indexes = [_required_index(step.operation) for step in placed]
-    indeterminate = {step.writes: step for step in key_steps if step.operation.outcome is not EventType.OK}
-    observations = [_observation(step) for step in certain if step.reads is not None]
-    above, holder = 0, None
-    for observation in sorted(observations, key=lambda observation: observation.index):
-        position = bisect_right(write_indexes, observation.index) - 1
-        if position >= 0 and write_indexes[position] > above:
-            above, holder = write_indexes[position], placed[position]
-        if observation.value == (INITIAL if holder is None else holder.writes):
-            above = max(above, observation.index)
-        elif observation.value in indeterminate:
-            chain = _written_since(observation, holder, indeterminate)
-            if chain is None:
-                yield _wrong_value(observation, holder, indeterminate.pop(observation.value))
-                continue
-            windows += _windows(chain, observation, above, seen_before)
-            above, holder = observation.index, chain[-1]
-            for write in chain:
-                del indeterminate[write.writes]
-        else:
-            yield _wrong_value(observation, holder)
-
-
-def _written_since(
-    observation: _Observation, holder: Step | None, indeterminate: dict[bytes | None, Step]
-) -> list[Step] | None:
-    """Returns the chain of indeterminate writes from `holder` to the observed value, or None if there is none."""
-    current = INITIAL if holder is None else holder.writes
-    chain = [indeterminate[observation.value]]
-    while (expected := chain[0].reads) is not None and expected != current:
-        if expected not in indeterminate or indeterminate[expected] in chain:
-            return None
-        chain.insert(0, indeterminate[expected])
-    return chain
-
-
-def _windows(
-    chain: Sequence[Step], observation: _Observation, above: int, seen_before: dict[int, Operation]
-) -> Iterator[Window]:
-    """Yields the range of possible log indexes for each write in a chain.
-
-    Each range starts and ends at least one index after the previous one, so `assign_indexes` keeps their order."""
-    for number, write in enumerate(chain, 1):
-        highest = seen_before.get(write.operation.invoked)
-        above = max(above, _required_index(highest)) if highest is not None else above
-        yield Window(above, observation.index - len(chain) + number, write, observation.step)
-        above += 1
-
-
-def _observation(step: Step) -> _Observation:
-    """Returns what the step observed. A matching compare-and-set read the state just below its own entry."""
-    assert step.reads is not None
-    index = _required_index(step.operation)
-    return _Observation(index if step.writes is None else index - 1, step.reads, step)
-
-
-def _wrong_value(observation: _Observation, holder: Step | None, impossible_cas: Step | None = None) -> Anomaly:
-    """Describes a wrong read. `impossible_cas` is a compare-and-set to that value that cannot have matched."""
-    op = observation.step.operation
-    # A matching compare-and-set observes the state below its entry, but is known everywhere by the entry's index.
-    below = "below" if observation.step.writes is not None else "at or below"
-    if holder is None:
-        explanation = "nothing had been written to that key by then"
-    elif holder.operation.outcome is EventType.OK:
-        index = _required_index(holder.operation)
-        explanation = f"the last write to it {below} that index was at log index {index}: {with_key(holder.operation)}"
-    else:
-        explanation = f"a read {below} that index had already seen a later value: {with_key(holder.operation)}"
-    if impossible_cas is not None:
-        explanation = f"its only possible writer is this: {with_key(impossible_cas.operation)}; and {explanation}"
-    named = [step.operation.invoked for step in (observation.step, holder, impossible_cas) if step is not None]
-    return Anomaly(
-        kind="stale-read" if op.f in READS and impossible_cas is None else "wrong-value",
-        key=op.key,
-        operations=sorted(named),
-        text=f"{with_key(op)}{_where(op)} at log index {_required_index(op)}, but {explanation}",
-    )
-
-
 @dataclass(slots=True)
 class Window:
     """The range (above, latest] of possible log indexes for an observed indeterminate write."""
@@ -328,24 +228,135 @@ class Window:
     observer: Step
 
 
+def _replay(operations: Sequence[Operation], all_steps: Sequence[Step]) -> Iterator[Anomaly]:
+    """Checks that each read returns the last write at or below its index, and that indeterminate writes fit the log."""
+    by_key: dict[str | None, list[Step]] = {}
+    for step in all_steps:
+        by_key.setdefault(step.key, []).append(step)
+    highest_before = _highest_before_invocations(operations)
+    windows: list[Window] = []
+    for key_steps in by_key.values():
+        replay = _KeyReplay(key_steps, highest_before)
+        yield from replay.run()
+        windows += replay.windows
+    taken = {_log_index(op) for op in operations if op.outcome is EventType.OK and _is_entry(op)}
+    yield from assign_indexes(windows, taken)
+
+
+class _KeyReplay:
+    """Replays the observations of one key in log order. A step `reads` a value, `writes` one, or as a cas does both."""
+
+    def __init__(self, key_steps: Sequence[Step], highest_before: dict[int, Operation]) -> None:
+        completed = [step for step in key_steps if step.operation.outcome is EventType.OK]
+        self._observations = [_observation(step) for step in completed if step.reads is not None]
+        self._writes = [step for step in completed if step.writes is not None]
+        self._writes.sort(key=lambda write: _log_index(write.operation))
+        self._write_indexes = [_log_index(write.operation) for write in self._writes]
+        self._unobserved = {step.writes: step for step in key_steps if step.operation.outcome is not EventType.OK}
+        """The indeterminate writes that nothing has observed yet, by value."""
+        self._highest_before = highest_before
+        self._last_write: Step | None = None
+        self._held_until = 0
+        """The highest log index at which the key is known to have had its current value."""
+        self.windows: list[Window] = []
+        """The possible indexes of each indeterminate write that has been observed."""
+
+    def run(self) -> Iterator[Anomaly]:
+        for observation in sorted(self._observations, key=lambda observation: observation.index):
+            self._apply_completed_writes(up_to=observation.index)
+            if observation.value == self._current_value():
+                self._held_until = max(self._held_until, observation.index)
+            elif observation.value not in self._unobserved:
+                yield _wrong_value(observation, self._last_write)
+            elif chain := self._chain_to(observation.value):
+                self._apply_chain(chain, observation)
+            else:
+                yield _wrong_value(observation, self._last_write, self._unobserved.pop(observation.value))
+
+    def _current_value(self) -> bytes | None:
+        return INITIAL if self._last_write is None else self._last_write.writes
+
+    def _apply_completed_writes(self, up_to: int) -> None:
+        last = bisect_right(self._write_indexes, up_to) - 1
+        if last >= 0 and self._write_indexes[last] > self._held_until:
+            self._last_write = self._writes[last]
+            self._held_until = self._write_indexes[last]
+
+    def _chain_to(self, value: bytes) -> list[Step] | None:
+        """Returns the indeterminate writes that lead from the current value to this one, as cas(1, 2), cas(2, 3)."""
+        chain = [self._unobserved[value]]
+        while chain[0].reads not in (None, self._current_value()):
+            predecessor = self._unobserved.get(chain[0].reads)
+            if predecessor is None or predecessor in chain:
+                return None
+            chain.insert(0, predecessor)
+        return chain
+
+    def _apply_chain(self, chain: Sequence[Step], observation: _Observation) -> None:
+        """Adds a window per write. Each starts and ends after the previous one, which keeps the writes in order."""
+        above = self._held_until
+        for latest, write in enumerate(chain, start=observation.index - len(chain) + 1):
+            highest = self._highest_before.get(write.operation.invoked)
+            if highest is not None:
+                above = max(above, _log_index(highest))
+            self.windows.append(Window(above, latest, write, observation.step))
+            del self._unobserved[write.writes]
+            above += 1
+        self._last_write = chain[-1]
+        self._held_until = observation.index
+
+
+def _observation(step: Step) -> _Observation:
+    """Returns what the step observed. A matching compare-and-set read the state just below its own entry."""
+    assert step.reads is not None
+    index = _log_index(step.operation)
+    return _Observation(index if step.writes is None else index - 1, step.reads, step)
+
+
+def _wrong_value(observation: _Observation, last_write: Step | None, impossible_cas: Step | None = None) -> Anomaly:
+    """Describes a wrong read. `impossible_cas` is a compare-and-set to that value that cannot have matched."""
+    op = observation.step.operation
+    # A matching compare-and-set observes the state below its entry, but is known everywhere by the entry's index.
+    below = "below" if observation.step.writes is not None else "at or below"
+    if last_write is None:
+        explanation = "nothing had been written to that key by then"
+    elif last_write.operation.outcome is EventType.OK:
+        index = _log_index(last_write.operation)
+        explanation = (
+            f"the last write to it {below} that index was at log index {index}: {with_key(last_write.operation)}"
+        )
+    else:
+        explanation = f"a read {below} that index had already seen a later value: {with_key(last_write.operation)}"
+    if impossible_cas is not None:
+        explanation = f"its only possible writer is this: {with_key(impossible_cas.operation)}; and {explanation}"
+    named = [step.operation.invoked for step in (observation.step, last_write, impossible_cas) if step is not None]
+    return Anomaly(
+        kind="stale-read" if op.f in READS and impossible_cas is None else "wrong-value",
+        key=op.key,
+        operations=sorted(named),
+        text=f"{with_key(op)}{_where(op)} at log index {_log_index(op)}, but {explanation}",
+    )
+
+
 def assign_indexes(windows: list[Window], taken: set[int]) -> Iterator[Anomaly]:
     """Assigns each write a free log index in its window, earliest deadline first. Yields an anomaly if none is free."""
-    pending = sorted(windows, key=lambda window: window.above)
-    waiting: list[tuple[int, int, Window]] = []  # a heap of the windows that have opened, by their last index
-    index, position = 0, 0
-    while position < len(pending) or waiting:
-        if not waiting:
-            index = max(index, pending[position].above)
-        index += 1
-        while position < len(pending) and pending[position].above < index:
-            heapq.heappush(waiting, (pending[position].latest, position, pending[position]))
-            position += 1
-        if index in taken:
-            continue
-        latest, _, window = heapq.heappop(waiting)
-        if latest < index:
+    unopened = deque(sorted(windows, key=lambda window: window.above))
+    by_deadline: list[tuple[int, int, Window]] = []  # a heap of the windows that have opened
+    tiebreak = count()
+    index = 1
+    while unopened or by_deadline:
+        if not by_deadline:
+            index = max(index, unopened[0].above + 1)
+        while index in taken:
+            index += 1
+        while unopened and unopened[0].above < index:
+            window = unopened.popleft()
+            heapq.heappush(by_deadline, (window.latest, next(tiebreak), window))
+        _, _, window = heapq.heappop(by_deadline)
+        if index <= window.latest:
+            index += 1  # the write takes this index
+        else:
             yield _no_free_index(window)
-            index -= 1  # the index is still free
 
 
 def _no_free_index(window: Window) -> Anomaly:
