@@ -9,10 +9,10 @@ from __future__ import annotations
 import os
 import sqlite3
 import time
-from collections.abc import Callable, Iterable
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import Final
+from typing import Final, NamedTuple
 
 import msgspec
 
@@ -32,63 +32,83 @@ Progress = Callable[[int, int], None]
 """A callback that receives the number of runs read and the total."""
 
 
+class _RunDirectory(NamedTuple):
+    name: str
+    """Its name in the index, which is its path below the store or the nightly results."""
+    path: Path
+    changed_ns: int
+
+
 def update(connection: sqlite3.Connection, root: Path, progress: Progress, nightly: Path | None = None) -> None:
     """Indexes the new and changed runs, and drops the removed ones."""
-    indexed = dict(connection.execute("SELECT name, changed_ns FROM runs"))
-    present = _folders(root) | (_nightly_folders(nightly) if nightly else {})
-    stale = {
-        name: (nightly if nightly and "/" in name else root) / name  # only a nightly run has a "/" in its name
-        for name, changed_ns in present.items()
-        if changed_ns == _UNSETTLED or indexed.get(name) != changed_ns
-    }
-    changed = [name for name, path in stale.items() if is_run(path)]
-    deleted = indexed.keys() - present
-    no_longer_runs = (stale.keys() & indexed).difference(changed)
-    if removed := deleted | no_longer_runs:
-        _save(connection, old=removed, new=())
-    for start in range(0, len(changed), BATCH):
-        progress(start, len(changed))
-        batch = changed[start : start + BATCH]
-        _save(connection, old=batch, new=[(name, stale[name], present[name]) for name in batch])
-    progress(len(changed), len(changed))
+    indexed_change_times = dict(connection.execute("SELECT name, changed_ns FROM runs"))
+    run_names = set()
+    to_read = []
+    for base, change_times in _scan(root, nightly):
+        for name, changed_ns in change_times.items():
+            if changed_ns != _UNSETTLED and changed_ns == indexed_change_times.get(name):
+                run_names.add(name)
+            elif is_run(base / name):
+                run_names.add(name)
+                to_read.append(_RunDirectory(name, base / name, changed_ns))
+
+    if removed_names := indexed_change_times.keys() - run_names:
+        with _transaction(connection):
+            for name in removed_names:
+                _remove(connection, name)
+    for start in range(0, len(to_read), BATCH):
+        progress(start, len(to_read))
+        _reindex(connection, to_read[start : start + BATCH])
+    progress(len(to_read), len(to_read))
 
 
-def _nightly_folders(root: Path) -> dict[str, int]:
-    """Maps the run directories in nightly results to their change times.
+def _scan(root: Path, nightly: Path | None) -> Iterator[tuple[Path, dict[str, int]]]:
+    yield root, _change_times(root)
+    if nightly:
+        yield nightly, _nightly_change_times(nightly)
 
-    Copies and shrunk versions of a run count once.
-    """
-    folders: dict[tuple[str, str], tuple[str, int]] = {}
-    for result in _folders(root):
-        subdirectories = _folders(root / result)
+
+def _nightly_change_times(root: Path) -> dict[str, int]:
+    """Maps paths like "RESULT/failures/RUN" to their change times. Copies and shrunk versions of a run count once."""
+    change_times = {}
+    for result in _change_times(root):
+        subdirectories = _change_times(root / result)
+        listed_runs = set()
         for directory in (name for name in NIGHTLY_RUN_DIRECTORIES if name in subdirectories):
-            for run, changed_ns in _folders(root / result / directory).items():
-                folders.setdefault((result, run), (f"{result}/{directory}/{run}", changed_ns))
-    return dict(folders.values())
+            for run, changed_ns in _change_times(root / result / directory).items():
+                if run not in listed_runs:
+                    listed_runs.add(run)
+                    change_times[f"{result}/{directory}/{run}"] = changed_ns
+    return change_times
 
 
-def _folders(root: Path) -> dict[str, int]:
+def _change_times(root: Path) -> dict[str, int]:
     """Maps each subdirectory to its change time, or to _UNSETTLED if the change is too recent."""
     settled = time.time_ns() - SETTLED_NS
-    found = {}
+    change_times = {}
     with suppress(FileNotFoundError, NotADirectoryError), os.scandir(root) as entries:
         for entry in entries:
             with suppress(OSError):  # removed concurrently
                 if entry.name[0] != "." and entry.is_dir(follow_symlinks=False):
                     changed_ns = entry.stat(follow_symlinks=False).st_ctime_ns
-                    found[entry.name] = changed_ns if changed_ns < settled else _UNSETTLED
-    return found
+                    change_times[entry.name] = changed_ns if changed_ns < settled else _UNSETTLED
+    return change_times
 
 
-def _save(connection: sqlite3.Connection, old: Iterable[str], new: Iterable[tuple[str, Path, int]]) -> None:
-    """Removes and adds runs in one transaction. Each new run is given by its name, path and change time."""
-    runs = [(name, changed_ns, read_entry(RunFolder(path))) for name, path, changed_ns in new]
+def _reindex(connection: sqlite3.Connection, directories: Sequence[_RunDirectory]) -> None:
+    runs = [read_entry(RunFolder(directory.path)) for directory in directories]  # before the index is locked
+    with _transaction(connection):
+        for directory in directories:
+            _remove(connection, directory.name)
+        for directory, run in zip(directories, runs, strict=True):
+            _add(connection, directory.name, directory.changed_ns, run)
+
+
+@contextmanager
+def _transaction(connection: sqlite3.Connection) -> Iterator[None]:
     connection.execute("BEGIN IMMEDIATE")
     try:
-        for name in old:
-            _remove(connection, name)
-        for name, changed_ns, run in runs:
-            _add(connection, name, changed_ns, run)
+        yield
         connection.execute("COMMIT")
     except BaseException:
         with suppress(sqlite3.Error):  # some errors roll back automatically

@@ -1,8 +1,10 @@
-"""The data model of a cause: a text made of claims, each with a pointer to its evidence.
+"""The data model of a cause, which explains anomalies. A `Claim` is a piece of text with a pointer to its evidence.
 
-The texts of the claims are simply concatenated, so each one after the first begins with its own punctuation, such as
-", and" or ". ". A cause also has an account: the events that led to its anomaly. Those are claims too, whose text
-follows a node's name, as in "was paused until 6.0 s".
+A cause uses claims in three ways:
+
+- `claims` are concatenated to form the explanation, so they carry their punctuation: "n1 was paused", ", and ...".
+- `account` lists the events that led to the anomaly. Each text follows a node's name: "was paused until 6.0 s".
+- `notes` are caveats and stack frames.
 """
 
 from __future__ import annotations
@@ -16,15 +18,19 @@ from raftstorm.checkers.cluster.fault_intervals import Moment
 
 UNKNOWN = ""
 """The rule id of an unexplained anomaly."""
+
+# Values of `Claim.fact` that affect how a claim is shown.
 NOT_KNOWN = "not-known"
-"""The fact of a cause which says that nothing explains its anomaly."""
+"""The claim says that nothing explains the anomaly."""
 REDUCED = "reduced"
-"""The fact of a cause that gives the schedule to which its run was reduced."""
+"""The claim gives the schedule to which the run was reduced."""
 FAILURE = "failure"
+"""The event is the failure itself, rather than something that led to it."""
 CAVEAT = "caveat"
 LIMITATION = "limitation"
 """A caveat that applies to every fault of a kind. Only the report and `--verbose` show it."""
 FRAME = "frame"
+
 MAX_EVENTS = 5
 MAX_SENTENCES = 2
 
@@ -39,6 +45,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     time: int | None = None
     """Nanoseconds since the run began."""
     until: int | None = None
+    """The end of a period or an operation that began at `time`."""
     by: int | None = None
     """For a fault, the latest time at which it may have taken effect. `time` is the earliest."""
     operation: int | None = None
@@ -56,30 +63,33 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     @property
     def span_ns(self) -> tuple[int, int]:
-        return self.time or 0, self.until or self.time or 0
-
-    @property
-    def moment_ns(self) -> int:
-        """By when the event had happened. For an operation, that is its response."""
-        begin, end = self.span_ns
-        if self.by:
-            return self.by
-        return begin if self.operation is None else end
+        begin = self.time or 0
+        return begin, self.until or begin
 
     @property
     def moment(self) -> Moment:
-        return Moment(self.time or 0, self.by) if self.by else Moment(self.moment_ns, self.moment_ns)
+        """The earliest and the latest time of the event. An operation counts as happening at its response."""
+        begin, end = self.span_ns
+        if self.by:
+            return Moment(begin, self.by)
+        return Moment(begin, begin) if self.operation is None else Moment(end, end)
+
+    @property
+    def moment_ns(self) -> int:
+        return self.moment.latest
 
     @property
     def when(self) -> str:
         """The time of an event, such as "4.20 s" or "4.20-5.13 s"."""
-        earliest = "" if self.moment.is_precise else f"{self.moment.earliest / 1e9:.2f}-"
-        return f"{earliest}{self.moment_ns / 1e9:.2f} s"
+        if self.moment.is_precise:
+            return f"{self.moment.latest / 1e9:.2f} s"
+        return f"{self.moment.earliest / 1e9:.2f}-{self.moment.latest / 1e9:.2f} s"
 
     @property
     def predicate(self) -> str:
         """The words of an event that follow its node's name."""
-        return f"logged: {self.text}" if self.log_line and not self.fact else self.text
+        is_quoted_log_line = self.log_line and not self.fact
+        return f"logged: {self.text}" if is_quoted_log_line else self.text
 
     def as_event(self) -> str:
         """Formats a claim of an account, such as "4.20 s n1 was paused until 6.0 s"."""
@@ -112,7 +122,7 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def is_missing(self) -> bool:
-        """True if not even an event is tied to the anomaly."""
+        """True if there is nothing to say. A cause that is not `is_known` may still name related events."""
         return any(claim.fact == NOT_KNOWN for claim in self.claims)
 
     @property
@@ -130,7 +140,10 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     def events(self) -> tuple[Claim, ...]:
         """The most relevant events of the account, in order of time, but with the failure itself last."""
         relevant = (self.account or self.log_lines)[:MAX_EVENTS]
-        return tuple(sorted(relevant, key=lambda event: (event.fact == FAILURE, event.moment_ns)))
+        by_time = sorted(relevant, key=lambda event: event.moment_ns)
+        preceding = [event for event in by_time if event.fact != FAILURE]
+        failures = [event for event in by_time if event.fact == FAILURE]
+        return (*preceding, *failures)
 
 
 def cause(rule: str, claims: Sequence[Claim], anomalies: Sequence[int] = ()) -> Cause:

@@ -40,20 +40,27 @@ MAX_WARNINGS: Final = 3
 LABEL_WIDTH: Final = 14
 TRUNCATED: Final = "The last line of the history is incomplete and was ignored."
 UNTIMED: Final = "The file has no timestamps, so each event counts as one millisecond."
-_ROOT_REASONS: Final = ("run", "evidence")
+_LISTED_FIRST: Final = ("run", "evidence")
 """These checkers report harness errors and missing files, which usually explain why others are inconclusive."""
 
 
-class _Omit(IntEnum):
-    """The order in which fields are omitted if the screen is full. The highest value goes first."""
+class _Priority(IntEnum):
+    """If the screen is full, the fields with the lowest priority are omitted first."""
 
-    NEVER, SIXTH, FIFTH, FOURTH, THIRD, SECOND, FIRST = range(7)
+    LOWEST = 1
+    VERY_LOW = 2
+    LOW = 3
+    MEDIUM = 4
+    HIGH = 5
+    VERY_HIGH = 6
+    ESSENTIAL = 7
+    """Never omitted."""
 
 
 class Field(NamedTuple):
     label: str
     text: str
-    optional: _Omit = _Omit.NEVER
+    priority: _Priority = _Priority.ESSENTIAL
 
 
 def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | None = None, verbose: bool = False) -> str:
@@ -63,35 +70,36 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     """
     verdict = decode_verdict(checked)
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
-    status, footer = _status(verdict), _footer(verdict, report)
-    isolation = [Field("Isolation", line, _Omit.FIFTH) for line in isolation_lines(verdict)]
-    if verdict.anomalies and not verbose:
-        # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
-        kept = [gap for gap in verdict.warnings if gap.kind in ("overload", "unrecovered-node")]
-        evidence = [Field("Warning", plain(gap.text, 2000), _Omit.SECOND) for gap in kept]
-    else:
-        evidence = _evidence(verdict)
-    remarks = [*isolation, *_notes(verdict), *evidence]
+    status = _status(verdict)
+    footer = _footer(verdict, report)
+    findings = [*_findings(verdict, verbose=verbose), *_remarks(verdict, verbose=verbose)]
     if verbose:
-        body = [_join(_wrap([*_findings(verdict, verbose=True), *remarks], columns)), *tables(verdict, columns)]
+        body = ["\n".join(_wrap(findings, columns)), *tables(verdict, columns)]
     else:
         # Paths and commands are never wrapped or shortened, so that they can be copied.
-        used = sum(ceil(len(line) / columns) for line in (status, *footer))
+        lines_left = MAX_LINES - sum(ceil(len(line) / columns) for line in (status, *footer))
         if footer:
-            used += 1  # the blank line before it
-        body = _fit(verdict, remarks, MAX_LINES - used, columns)
+            lines_left -= 1  # the blank line before it
+        statistics = [field for field in _statistics(verdict) if field.text]
+        body = _fit([findings, statistics], lines_left, columns)
     return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
 
 
 def _status(verdict: StoredVerdict) -> str:
+    """Returns the first line: a symbol, and a text such as "INVALID, seed 7: path/to/run"."""
     word = plain(verdict.verdict or "not checked", 20)
-    caveat = f" ({plain(verdict.caveat, 80)})" if verdict.caveat and word == Verdict.VALID else ""
-    seed = "" if verdict.seed is None else f"seed {plain(verdict.seed, 40)}"
-    parts = [f"{SYMBOLS.get(word, '?')} {word.upper()}{caveat}", str(verdict.interrupted or ""), seed]
-    run = verdict.run or verdict.source
-    where = f": {plain(run)}" if run else ""
-    model = f", {plain(verdict.format, 40)} checked as {plain(verdict.model, 40)}" if verdict.model else ""
-    return ", ".join(filter(None, parts)) + where + model
+    line = f"{SYMBOLS.get(word, '?')} {word.upper()}"
+    if verdict.caveat and word == Verdict.VALID:
+        line += f" ({plain(verdict.caveat, 80)})"
+    if verdict.interrupted:
+        line += f", {verdict.interrupted}"
+    if verdict.seed is not None:
+        line += f", seed {plain(verdict.seed, 40)}"
+    if path := verdict.run or verdict.source:
+        line += f": {plain(path)}"
+    if verdict.model:
+        line += f", {plain(verdict.format, 40)} checked as {plain(verdict.model, 40)}"
+    return line
 
 
 def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Field]:
@@ -100,10 +108,11 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
     if not failures:
         yield from _checker_problems(verdict)
     for rank, failure in enumerate(failures[:MAX_FAILURES]):
-        yield Field("Anomaly", failure.sentence, _Omit.SIXTH if rank else _Omit.NEVER)
+        is_first = rank == 0
+        yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
         if failure.cause and not verdict.source:  # a history file alone never reveals a cause
-            yield Field("Cause", failure.cause_text, _Omit.THIRD if rank else _Omit.NEVER)
-        if rank == 0 or verbose:
+            yield Field("Cause", failure.cause_text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
+        if is_first or verbose:
             yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
             yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
         if verbose:
@@ -116,16 +125,29 @@ def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:
     labels = {Verdict.INVALID.value: "Failed", Verdict.UNKNOWN.value: "Inconclusive", NOT_PROVEN: "Not proven"}
     for outcome, label in labels.items():
         results = [result for result in verdict.checkers if result.outcome == outcome]
-        results.sort(key=lambda result: result.checker not in _ROOT_REASONS)
+        results.sort(key=lambda result: result.checker in _LISTED_FIRST, reverse=True)
         for rank, result in enumerate(results[:MAX_FAILURES]):
             reason = plain(result.reason or result.algorithm or "no reason was given", 2000)
-            yield Field(label, f"{plain(result.checker, 60)}: {reason}", _Omit.FIFTH if rank else _Omit.NEVER)
+            priority = _Priority.ESSENTIAL if rank == 0 else _Priority.HIGH
+            yield Field(label, f"{plain(result.checker, 60)}: {reason}", priority)
         if len(results) > MAX_FAILURES:
             yield Field("", f"and {plural(len(results) - MAX_FAILURES, 'more checker')}")
 
 
 def _list(label: str, lines: Sequence[str]) -> list[Field]:
     return [Field("" if number else label, line) for number, line in enumerate(lines)]
+
+
+def _remarks(verdict: StoredVerdict, *, verbose: bool) -> Iterator[Field]:
+    yield from (Field("Isolation", line, _Priority.HIGH) for line in isolation_lines(verdict))
+    yield from _notes(verdict)
+    if verbose or not verdict.anomalies:
+        yield from _coverage(verdict)
+        return
+    # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
+    for warning in verdict.warnings:
+        if warning.kind in ("overload", "unrecovered-node"):
+            yield Field("Warning", plain(warning.text, 2000), _Priority.VERY_LOW)
 
 
 def _notes(verdict: StoredVerdict) -> list[Field]:
@@ -137,29 +159,29 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
     ]
     entries = [f"{meaning}={name}" for meaning, names in (verdict.map or {}).items() for name in names]
     fields = [Field("Read as", plain(", ".join(entries), 600))] if entries else []
-    return fields + [Field("Note", note, _Omit.SIXTH) for note in notes if note]
+    return fields + [Field("Note", note, _Priority.VERY_HIGH) for note in notes if note]
 
 
-def _evidence(verdict: StoredVerdict) -> list[Field]:
+def _coverage(verdict: StoredVerdict) -> list[Field]:
     warnings = [Field("Warning", plain(gap.text, 2000)) for gap in verdict.warnings]
     if len(warnings) > MAX_WARNINGS + 1:
         more = Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
         warnings = [*warnings[:MAX_WARNINGS], more]
-    tested = [Field("Tested", plain(" ".join(verdict.tested), 2000), _Omit.FOURTH)] if verdict.tested else []
+    tested = [Field("Tested", plain(" ".join(verdict.tested), 2000), _Priority.MEDIUM)] if verdict.tested else []
     return warnings + tested
 
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     details = verdict.availability
-    yield Field("Checkers", _checkers(verdict), _Omit.THIRD)
-    yield Field("Operations", _operations(verdict.operations), _Omit.THIRD)
-    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Omit.THIRD)
-    yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Omit.SECOND)
-    yield Field("Availability", _served(details.workloads, details.groups, verdict.phases), _Omit.SECOND)
+    yield Field("Checkers", _checkers(verdict), _Priority.LOW)
+    yield Field("Operations", _operations(verdict.operations), _Priority.LOW)
+    yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Priority.LOW)
+    yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Priority.VERY_LOW)
+    yield Field("Availability", _served(details.workloads, details.groups, verdict.phases), _Priority.VERY_LOW)
     if failover := availability_text.failover_text(details):
-        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Omit.FIRST)
+        yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Priority.LOWEST)
     if recovery := availability_text.recovery_text(details):
-        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", _Omit.FIRST)
+        yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", _Priority.LOWEST)
 
 
 def _read_modes(verdict: StoredVerdict) -> Iterator[str]:
@@ -190,8 +212,10 @@ def _checkers(verdict: StoredVerdict) -> str:
 
 
 def _operations(counts: OperationCounts | None) -> str:
-    if counts is None or not counts.total:
-        return "none" if counts else ""
+    if counts is None:
+        return ""
+    if not counts.total:
+        return "none"
     return f"{counts.total:,}: {counts.ok:,} ok, {counts.fail:,} failed, {counts.info:,} indeterminate"
 
 
@@ -221,15 +245,21 @@ def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Seque
     total = sum(row.operations for row in workloads)
     if not total:
         return ""
-    share = availability_text.share_text(sum((row.share or 0) * row.operations for row in workloads) / total)
+    served = sum((row.share or 0) * row.operations for row in workloads)
     worst = max([*groups, *workloads], key=lambda row: row.longest_gap_s or 0)
     gap = availability_text.time_text(1000 * (worst.longest_gap_s or 0))
-    where = f" in group {plain(worst.name, 40)}" if worst in groups else ""
-    main_end = next((phase.end for phase in phases if phase.name == "main"), None)
-    gap_end_s = (worst.longest_gap_from_s or 0) + (worst.longest_gap_s or 0)
-    if main_end is not None and gap_end_s > main_end / 1e9 + 1:
-        where += ", which lasted beyond the main phase"
-    return f"{share} of operations served, longest gap {gap}{where}"
+    text = f"{availability_text.share_text(served / total)} of operations served, longest gap {gap}"
+    if worst in groups:
+        text += f" in group {plain(worst.name, 40)}"
+    if _gap_ends_after_main_phase(worst, phases):
+        text += ", which lasted beyond the main phase"
+    return text
+
+
+def _gap_ends_after_main_phase(row: Served, phases: Sequence[Phase]) -> bool:
+    main_end_ns = next((phase.end for phase in phases if phase.name == "main"), None)
+    gap_end_s = (row.longest_gap_from_s or 0) + (row.longest_gap_s or 0)
+    return main_end_ns is not None and gap_end_s > main_end_ns / 1e9 + 1
 
 
 def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:
@@ -238,39 +268,28 @@ def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:
     lines = [f"Report: {report}"]
     if verdict.run:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
-        if any(cause.is_missing for cause in verdict.causes[:1]):
+        if verdict.causes and verdict.causes[0].is_missing:
             lines.append(f"Shrink: {plain(replay_command(Path(verdict.run), command='shrink'), 4000)}")
     return lines
 
 
-def _wrap(fields: Sequence[Field], columns: int) -> list[list[str]]:
+def _wrap(fields: Sequence[Field], columns: int) -> list[str]:
     indent = " " * LABEL_WIDTH
-    return [
-        textwrap.wrap(
-            text, columns, initial_indent=label.ljust(LABEL_WIDTH), subsequent_indent=indent, break_on_hyphens=False
+    lines = []
+    for field in fields:
+        label = field.label.ljust(LABEL_WIDTH)
+        lines += textwrap.wrap(
+            field.text, columns, initial_indent=label, subsequent_indent=indent, break_on_hyphens=False
         )
-        for label, text, _ in fields
-    ]
+    return lines
 
 
-def _fit(verdict: StoredVerdict, remarks: Sequence[Field], lines: int, columns: int) -> list[str]:
-    """Returns the findings and the statistics in at most `lines`, unless the essential fields alone are longer.
-
-    No text is cut. Whole fields are omitted, beginning with the statistics."""
-
-    def height(fields: Sequence[Field]) -> int:
-        return sum(map(len, _wrap(fields, columns))) + 2  # a blank line precedes each part
-
-    statistics = [field for field in _statistics(verdict) if field.text]
-    findings = [*_findings(verdict), *remarks]
-    while height([*findings, *statistics]) > lines:
-        omitted = max(reversed([*findings, *statistics]), key=lambda field: field.optional)  # among equals, the last
-        if omitted.optional == _Omit.NEVER:
+def _fit(sections: Sequence[Sequence[Field]], max_lines: int, columns: int) -> list[str]:
+    """Formats each section, and omits whole fields until all fit into `max_lines` or only essential ones are left."""
+    bottom_up = [field for section in sections for field in section][::-1]
+    for candidate in sorted(bottom_up, key=lambda field: field.priority):
+        height = sum(1 + len(_wrap(section, columns)) for section in sections)  # a blank line precedes each section
+        if height <= max_lines or candidate.priority == _Priority.ESSENTIAL:
             break
-        findings = [field for field in findings if field is not omitted]
-        statistics = [field for field in statistics if field is not omitted]
-    return [_join(_wrap(findings, columns)), _join(_wrap(statistics, columns))]
-
-
-def _join(fields: Sequence[Sequence[str]]) -> str:
-    return "\n".join(line for field in fields for line in field)
+        sections = [[field for field in section if field is not candidate] for section in sections]
+    return ["\n".join(_wrap(section, columns)) for section in sections]

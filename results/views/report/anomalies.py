@@ -79,9 +79,10 @@ class Group:
 
     @property
     def illustrated(self) -> AnomalyView:
-        """The anomaly whose diagram illustrates the cause. A violation detected by the simulator is its own cause."""
-        text = None if self.cause is None else self.cause.text
-        return next((item for item in self.rest if item.text == text), self.clearest)
+        """The anomaly to draw. If the simulator reported the cause itself as an anomaly, that one is preferred."""
+        if self.cause is None:
+            return self.clearest
+        return next((view for view in self.rest if view.text == self.cause.text), self.clearest)
 
 
 def causes_of(data: RunData) -> Sequence[Cause]:
@@ -101,7 +102,7 @@ def causes_of(data: RunData) -> Sequence[Cause]:
 
 def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[Cause] = ()) -> list[AnomalyView]:
     """Returns the first anomalies of verdict.json, and the clearest one of each cause, wherever that is in the list."""
-    clearest = {position for cause in causes for position in cause.anomalies[:1]}
+    clearest = set(_clearest_positions(causes))
     return [
         _describe(position + 1, anomaly, data.model, context, drawn=position < MAX_DRAWN or position in clearest)
         for position, anomaly in enumerate(decode_verdict(data.verdict).anomalies)
@@ -109,70 +110,73 @@ def describe_anomalies(data: RunData, context: DiagramContext, causes: Sequence[
     ]
 
 
+def _clearest_positions(causes: Sequence[Cause]) -> list[int]:
+    """A cause lists the positions of its anomalies in verdict.json, with the clearest example first."""
+    return [cause.anomalies[0] for cause in causes if cause.anomalies]
+
+
 def group_by_cause(views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[Group]:
     """Groups anomalies by cause. Unexplained ones come last, grouped by checker and kind."""
+    ungrouped = {view.number - 1: view for view in views}
+
+    def take(positions: Iterable[int]) -> list[AnomalyView]:
+        return [ungrouped.pop(position) for position in positions if position in ungrouped]
+
     groups = []
-    remaining = {view.number - 1: view for view in views}  # by position in verdict.json
-    kinds: dict[tuple[str, str], list[AnomalyView]] = defaultdict(list)
     for cause in causes:
-        positions = [position for position in cause.anomalies if position in remaining]
-        if cause.is_known and positions:
-            first, *others = map(remaining.pop, positions)
-            groups.append(Group(first, others, cause))
-    # The clearest anomaly of an unknown cause has a diagram, so it must lead the group of its kind.
-    clearest = [cause.anomalies[0] for cause in causes if cause.anomalies]
-    for position in dict.fromkeys([*clearest, *remaining]):
-        if view := remaining.get(position):
-            kinds[view.checker, view.kind].append(view)
-    return [*groups, *(Group(members[0], members[1:]) for members in kinds.values())]
+        members = take(cause.anomalies) if cause.is_known else []
+        if members:
+            groups.append(Group(members[0], members[1:], cause))
+    with_diagram = take(_clearest_positions(causes))  # these must lead their groups
+    return groups + _group_by_kind([*with_diagram, *ungrouped.values()])
+
+
+def _group_by_kind(views: Iterable[AnomalyView]) -> list[Group]:
+    by_kind: dict[tuple[str, str], list[AnomalyView]] = defaultdict(list)
+    for view in views:
+        by_kind[view.checker, view.kind].append(view)
+    return [Group(members[0], members[1:]) for members in by_kind.values()]
 
 
 def _describe(
     number: int, anomaly: StoredAnomaly, model: RunModel, context: DiagramContext, drawn: bool
 ) -> AnomalyView:
-    indexes, details = anomaly.operations, anomaly.details
-    operations = model.operations_at(indexes)
-    context = replace(context, leaders=model.about(operations).leader_periods)
-    moments = _moments(details, context) if not operations else []
-    faults, leaders = _faults_and_leaders(operations, moments, context)
-    drawing = None
-    if drawn and (operations or moments):
-        drawing = draw(operations, _neighbours(operations, model), context, moments)
-    return AnomalyView(
+    operations = model.operations_at(anomaly.operations)
+    view = AnomalyView(
         number=number,
         kind=anomaly_title(anomaly),
         text=plain(anomaly.text, 4000),
         key=None if anomaly.key is None else plain(anomaly.key, 80),
         checker=plain(anomaly.checker, 80),
-        details={plain(name, 60): value for name, value in details.items() if is_flat(value)},
+        details={plain(name, 60): value for name, value in anomaly.details.items() if is_flat(value)},
         operations=operations,
-        unknown_operations=sum(not model.operations_at([index]) for index in indexes),
-        drawing=drawing,
-        cycle=draw_cycle(details) if drawn else None,
-        faults=faults,
-        leaders=leaders[:MAX_LEADERS],
+        unknown_operations=sum(1 for index in anomaly.operations if not model.operations_at([index])),
+        cycle=draw_cycle(anomaly.details) if drawn else None,
+    )
+    context = replace(context, leaders=model.about(operations).leader_periods)  # of the operations' replication group
+    moments = [] if operations else _term_boundaries(anomaly.details, context)
+    if not operations and not moments:
+        return view  # nothing places the anomaly in time
+    begin_ns, end_ns = window(operations) if operations else (moments[0], moments[-1])
+    return replace(
+        view,
+        drawing=draw(operations, _neighbours(operations, model), context, moments) if drawn else None,
+        faults=faults_within(context, begin_ns, end_ns),
+        leaders=leaders_within(context, begin_ns, end_ns)[:MAX_LEADERS],
     )
 
 
-def _moments(details: Mapping[str, Any], context: DiagramContext) -> list[int]:
+def _term_boundaries(details: Mapping[str, Any], context: DiagramContext) -> list[int]:
     """Returns the times to draw for an anomaly that refers to a Raft term rather than to operations."""
     term = whole(details.get("term"))
     spans = [span for span in context.leaders if term is not None and span.term == term]
     return sorted({moment for span in spans for moment in (span.begin_ns, span.end_ns)})
 
 
-def _faults_and_leaders(
-    operations: Sequence[Operation], moments: Sequence[int], context: DiagramContext
-) -> tuple[list[Fault], list[RolePeriod]]:
-    if not operations and not moments:
-        return [], []
-    begin, end = window(operations) if operations else (moments[0], moments[-1])
-    return faults_within(context, begin, end), leaders_within(context, begin, end)
-
-
 def _neighbours(operations: Sequence[Operation], model: RunModel) -> Iterable[Operation]:
     """Returns the other operations on the anomaly's key or, if several keys are involved, by the same processes."""
-    keys, processes = {operation.key for operation in operations}, {operation.process for operation in operations}
+    keys = {operation.key for operation in operations}
     if len(keys) == 1:
         return model.on_key(keys.pop())
+    processes = {operation.process for operation in operations}
     return (operation for operation in model.operations if operation.process in processes)

@@ -2,16 +2,16 @@
 
 From top to bottom, the diagram has the active faults, a row for each process involved, dimmed rows for other operations
 on the same key, a row for each leader, and the time axis. An operation is a bar from invocation to response, open to
-the right if no response arrived.
+the right if no response arrived. Each drawing step adds its rows at `Drawing.height`, and then increases that height.
 """
 
 from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import pairwise
-from typing import Final, NamedTuple
+from typing import Final
 
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.events import EventType
@@ -111,9 +111,9 @@ class Arrow:
     def head(self) -> str:
         """The corners of the arrowhead."""
         length = math.hypot(self.end_x - self.x, self.end_y - self.y) or 1.0
-        along, across = (self.end_x - self.x) / length, (self.end_y - self.y) / length
-        back_x, back_y = self.end_x - 8 * along, self.end_y - 8 * across
-        wings = [(back_x + side * across, back_y - side * along) for side in (-3.5, 3.5)]
+        unit_x, unit_y = (self.end_x - self.x) / length, (self.end_y - self.y) / length
+        back_x, back_y = self.end_x - 8 * unit_x, self.end_y - 8 * unit_y
+        wings = [(back_x + side * unit_y, back_y - side * unit_x) for side in (-3.5, 3.5)]
         return " ".join(f"{x:.1f},{y:.1f}" for x, y in [(self.end_x, self.end_y), *wings])
 
 
@@ -222,27 +222,34 @@ def title(operation: Operation) -> str:
     )
 
 
-def _bar(operation: Operation, scale: Scale, y: float, height: float, number: int = 0) -> Bar:
+def _involved_bar(operation: Operation, scale: Scale, y: float, number: int) -> Bar:
+    """Returns the bar of one of the anomaly's own operations. The scale leaves room for its label."""
+    bar = _bar(operation, scale, y, height=28)
+    return replace(bar, caption=_caption(operation), number=number)
+
+
+def _neighbour_bar(operation: Operation, scale: Scale, y: float) -> Bar:
+    bar = _bar(operation, scale, y, height=16)
+    label_fits = LABEL_PX * 0.86 * display_width(bar.text) <= bar.width - 6
+    return bar if label_fits else replace(bar, text="")
+
+
+def _bar(operation: Operation, scale: Scale, y: float, height: float) -> Bar:
     x = scale.at(operation.invoke.time)
     end = response_ns(operation)
     right = scale.positions[-1] if end is None else scale.at(end)
-    width = max(right - x, 3.0)
-    text = shorten(label(operation), 28)
-    is_involved = number > 0  # only the anomaly's own operations are numbered
-    fits = is_involved or LABEL_PX * 0.86 * display_width(text) <= width - 6
     return Bar(
         x=x,
         y=y,
-        width=width,
+        width=max(right - x, 3.0),
         height=height,
-        text=text if fits else "",
-        caption=_caption(operation) if is_involved else "",
+        text=shorten(label(operation), 28),
+        caption="",
         title=title(operation),
         f=operation.f,
         outcome=operation.outcome.value,
         open=end is None,
         index=operation.invoked,
-        number=number,
     )
 
 
@@ -255,7 +262,7 @@ def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: S
             row_tops[operation.process] = picture.height
             picture.rows.append(Label(GUTTER - 12, picture.height + 24, shorten(f"process {operation.process}", 14)))
             picture.height += ROW
-        picture.bars.append(_bar(operation, scale, row_tops[operation.process] + 6, 28, number))
+        picture.bars.append(_involved_bar(operation, scale, row_tops[operation.process] + 6, number))
     return row_tops
 
 
@@ -275,76 +282,74 @@ def _is_visible(operation: Operation, scale: Scale) -> bool:
 
 
 def _draw_neighbours(
-    picture: Drawing, neighbours: Sequence[Operation], scale: Scale, own_tops: dict[int, float]
+    picture: Drawing, neighbours: Sequence[Operation], scale: Scale, involved_row_tops: dict[int, float]
 ) -> None:
     """Draws the surrounding operations. Those of processes not involved in the anomaly get separate, dimmed rows."""
-    row_tops: dict[int, float] = {}
-    for other in neighbours:
-        name = shorten(f"process {other.process}", 14)
-        if other.process in own_tops:
-            picture.bars.append(_bar(other, scale, own_tops[other.process] + 12, 16))
-            continue
-        if other.process not in row_tops:
-            if len(row_tops) == MAX_DIM_ROWS:
-                continue
-            row_tops[other.process] = picture.height
-            picture.rows.append(Label(GUTTER - 12, picture.height + 16, name, dim=True))
-            picture.height += DIM_ROW
-        picture.bars.append(_bar(other, scale, row_tops[other.process] + 4, 16))
+    bar_tops = {process: row_top + 12 for process, row_top in involved_row_tops.items()}
+    other_processes = dict.fromkeys(op.process for op in neighbours if op.process not in involved_row_tops)
+    for process in list(other_processes)[:MAX_DIM_ROWS]:
+        bar_tops[process] = picture.height + 4
+        picture.rows.append(Label(GUTTER - 12, picture.height + 16, shorten(f"process {process}", 14), dim=True))
+        picture.height += DIM_ROW
+    picture.bars += [_neighbour_bar(op, scale, bar_tops[op.process]) for op in neighbours if op.process in bar_tops]
+
+
+class _Lanes:
+    """Parallel rows that are filled from left to right, without overlap."""
+
+    def __init__(self, count: int) -> None:
+        self._free_from = [0.0] * count
+        self.used = 0
+
+    def reserve(self, left: float, right: float) -> int | None:
+        """Takes this stretch of the first lane in which it is free, and returns that lane, if there is one."""
+        for lane, free_from in enumerate(self._free_from):
+            if free_from <= left:
+                self._free_from[lane] = right
+                self.used = max(self.used, lane + 1)
+                return lane
+        return None
 
 
 def draw_faults(picture: Drawing, context: DiagramContext, scale: Scale) -> None:
     """Packs faults into lanes of labelled bars without overlap. Faults that do not fit are only counted."""
-    free = [0.0] * MAX_LANES  # the position from which each lane is free
+    lanes = _Lanes(MAX_LANES)
     left_out = 0
     for fault in faults_within(context, scale.begin_ns, scale.end_ns):
-        x, right = scale.at(fault.from_ns), scale.at(fault.to_ns(context.end_ns))
-        placed = _place_label(fault, x, right, scale, free)
-        if placed is None:
+        if band := _place_band(fault, context, scale, lanes):
+            picture.bands.append(band)
+        else:
             left_out += 1
-            continue
-        free[placed.lane] = placed.band_end + 6
-        picture.bands.append(
-            Band(
-                x=x,
-                width=max(right - x, 2.0),
-                y=4 + placed.lane * LANE,
-                text=placed.text,
-                text_x=placed.x,
-                anchor=placed.anchor,
-                colour=context.colours[fault.kind],
-                id=fault.id,
-                title=_fault_title(fault, context.end_ns),
-                sure=[*map(scale.at, fault.certain_period(context.end_ns))],
-            )
-        )
-    used = sum(limit > 0 for limit in free)
-    picture.height = 4 + used * LANE + (6 if used else 0)
+    margin = 10 if lanes.used else 4
+    picture.height = lanes.used * LANE + margin
     if left_out:
         picture.rows.append(Label(GUTTER - 12, 17, plural(left_out, "more fault"), dim=True))
 
 
-class _Placement(NamedTuple):
-    text: str
-    lane: int
-    x: float
-    anchor: str
-    band_end: float
-
-
-def _place_label(fault: Fault, left: float, right: float, scale: Scale, free: Sequence[float]) -> _Placement | None:
-    """Places the longest label that fits. `free` has the position from which each lane is free."""
+def _place_band(fault: Fault, context: DiagramContext, scale: Scale, lanes: _Lanes) -> Band | None:
+    """Reserves room for a fault with the longest label that fits. Returns None if no lane has room."""
+    left, right = scale.at(fault.from_ns), scale.at(fault.to_ns(context.end_ns))
     for text in (fault.name, f"{fault.label} {fault.kind}", fault.label):
-        width = 12 + SMALL_PX * display_width(text)
-        if left + width > scale.positions[-1]:  # it would leave the picture, so it ends where the fault does
-            begin, end = min(left, right - width), right
-            x, anchor = max(right - 6, GUTTER + width), "end"
-        else:
-            begin, end = left, max(right, left + width)
-            x, anchor = left + 6, "start"
-        for lane, free_from in enumerate(free):
-            if free_from <= begin:
-                return _Placement(text, lane, x, anchor, end)
+        text_width = 12 + SMALL_PX * display_width(text)
+        if left + text_width <= scale.positions[-1]:
+            anchor, text_x = "start", left + 6
+            lane = lanes.reserve(left, max(right, left + text_width) + 6)
+        else:  # the label would leave the picture, so it ends where the fault does
+            anchor, text_x = "end", max(right - 6, GUTTER + text_width)
+            lane = lanes.reserve(min(left, right - text_width), right + 6)
+        if lane is not None:
+            return Band(
+                x=left,
+                width=max(right - left, 2.0),
+                y=4 + lane * LANE,
+                text=text,
+                text_x=text_x,
+                anchor=anchor,
+                colour=context.colours[fault.kind],
+                id=fault.id,
+                title=_fault_title(fault, context.end_ns),
+                sure=[scale.at(time) for time in fault.certain_period(context.end_ns)],
+            )
     return None
 
 
@@ -378,32 +383,34 @@ def _draw_leaders(picture: Drawing, context: DiagramContext, scale: Scale) -> No
 def leader_bar(span: RolePeriod, scale: Scale, y: float) -> Bar:
     x = scale.at(span.begin_ns)
     width = max(scale.at(span.end_ns) - x, 2.0)
-    term = span.term
-    texts = ("leader", "") if term is None else (f"leader, term {term}", f"term {term}", f"{term}", "")
-    text = next(text for text in texts if SMALL_PX * len(text) + 8 <= width or not text)
-    about = f"{plain(span.node, 40)} believed it was the leader" + ("" if term is None else f" of term {term}")
+    if span.term is None:
+        role = "leader"
+        labels = ["leader"]
+    else:
+        role = f"leader of term {span.term}"
+        labels = [f"leader, term {span.term}", f"term {span.term}", str(span.term)]
+    text = next((text for text in labels if SMALL_PX * len(text) + 8 <= width), "")
     times = f"from {seconds_text(span.begin_ns)} s to {seconds_text(span.end_ns)} s"
-    tooltip = f"{about} {times}"
+    tooltip = f"{plain(span.node, 40)} believed it was the {role} {times}"
     return Bar(x, y, width, 16, text, caption="", title=tooltip, f="leader", outcome="ok", open=False, index=-1)
 
 
 def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -> None:
     """Labels the start and end times of the operations, in two rows, and the lengths of the gaps between them."""
     picture.axis_y = picture.height + 4
-    moments = scale.moments[1:-1]
-    decimals = 3 if all(after - before >= 1_000_000 for before, after in pairwise(moments)) else 6
-    free_from = [0.0, 0.0]  # for each of the two rows of labels
+    moments = scale.moments[1:-1]  # the outer two are the picture's edges
+    needs_microseconds = any(after - before < 1_000_000 for before, after in pairwise(moments))
+    rows = _Lanes(2)
     for moment in moments:
-        # Times are rounded as in the anomaly's text, unless they are so close that they need more digits.
-        text = seconds(moment) if decimals == 3 else f"{seconds_text(moment, decimals)} s"
-        x, half = scale.at(moment), SMALL_PX * len(text) / 2 + 4
-        row = next((row for row, free in enumerate(free_from) if x - half >= free), None)
+        text = f"{seconds_text(moment, 6)} s" if needs_microseconds else seconds(moment)
+        x = scale.at(moment)
+        half_width = SMALL_PX * len(text) / 2 + 4
+        row = rows.reserve(x - half_width, x + half_width)
         if row is None:
             picture.ticks.append(Label(x, picture.axis_y + 16, ""))
         else:
-            free_from[row] = x + half
             picture.ticks.append(Label(x, picture.axis_y + 16 + 14 * row, text))
-    labels_bottom = picture.axis_y + (44 if free_from[1] else 30)
+    labels_bottom = picture.axis_y + (44 if rows.used == 2 else 30)
     _draw_gaps(picture, operations, scale, labels_bottom)
     picture.height = labels_bottom + 8
 

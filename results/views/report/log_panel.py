@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Sequence
-from itertools import accumulate, pairwise
+from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
 from raftstorm.results.model.fault_intervals import Fault
@@ -36,36 +36,52 @@ class _Row(NamedTuple):
     sort_time: int = 0
 
 
+class _Excerpt(NamedTuple):
+    log: Log
+    rows: list[_Row]
+    notes: list[str]
+
+
 def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> dict[str, Any]:
     """Returns the lines in order of time. Those of logs without timestamps come last."""
-    moments = _moments(data.model.faults, views, causes)
-    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
     rows: list[_Row] = []
-    notes: dict[str, list[str]] = {}
-    remaining = BUDGET_BYTES
-    by_size = sorted(enumerate(data.logs), key=lambda each: each[1].size)
-    for done, (source, log) in enumerate(by_size):
-        share = remaining // (len(data.logs) - done)
-        clock = data.model.clock(log.node, log.name)
-        quoted = [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
-        try:
-            timed, count = read_excerpt(log.path, clock, share, moments, quoted)
-        except OSError as error:
-            notes.setdefault(f"the log cannot be read: {error.strerror}", []).append(log.name)
-            continue
-        remaining -= sum(len(line.text) + LINE_COST for line in timed.lines)
-        rows += _with_sort_times([*_rows(source, log, timed.lines, count)])
-        for note in _notes(timed.lines, count, timed.zone_ns, clock):
-            notes.setdefault(note, []).append(log.name)
+    logs_by_note: dict[str, list[str]] = {}
+    for excerpt in _read_excerpts(data, _moments(data.model.faults, views, causes), causes):
+        rows += _with_sort_times(excerpt.rows)
+        for note in excerpt.notes:
+            logs_by_note.setdefault(note, []).append(excerpt.log.name)
     rows.sort(key=lambda row: (row.sort_time, row.source))
     return {
         "sources": [
             {"name": plain(log.name, 60), "file": plain(log.file, 160), "server": log.node is not None}
             for log in data.logs
         ],
-        "notes": [plain(f"{', '.join(sorted(names))}: {note}.", 600) for note, names in notes.items()],
+        "notes": [plain(f"{', '.join(sorted(names))}: {note}.", 600) for note, names in logs_by_note.items()],
         **_columns(rows),
     }
+
+
+def _read_excerpts(data: RunData, moments: Sequence[Moment], causes: Sequence[Cause]) -> Iterator[_Excerpt]:
+    """Reads the logs, smallest first. Each may use an equal share of what is left of BUDGET_BYTES."""
+    bytes_left = BUDGET_BYTES
+    smallest_first = sorted(range(len(data.logs)), key=lambda source: data.logs[source].size)
+    for logs_read, source in enumerate(smallest_first):
+        log = data.logs[source]
+        share_bytes = bytes_left // (len(data.logs) - logs_read)
+        clock = data.model.clock(log.node, log.name)
+        try:
+            timed, total_lines = read_excerpt(log.path, clock, share_bytes, moments, _quoted_lines(log, causes))
+        except OSError as error:
+            yield _Excerpt(log, rows=[], notes=[f"the log cannot be read: {error.strerror}"])
+            continue
+        bytes_left -= sum(len(line.text) + LINE_COST for line in timed.lines)
+        rows = list(_rows(source, log, timed.lines, total_lines))
+        yield _Excerpt(log, rows, list(_notes(timed.lines, total_lines, timed.zone_ns, clock)))
+
+
+def _quoted_lines(log: Log, causes: Sequence[Cause]) -> list[int]:
+    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
+    return [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
 
 
 def _with_sort_times(rows: Sequence[_Row]) -> list[_Row]:
@@ -85,21 +101,29 @@ def _moments(faults: Sequence[Fault], views: Sequence[AnomalyView], causes: Sequ
     ]
 
 
-def _rows(source: int, log: Log, lines: Sequence[Line], count: int) -> Iterator[_Row]:
+def _rows(source: int, log: Log, lines: Sequence[Line], total_lines: int) -> Iterator[_Row]:
     """Yields the lines that are not blank, and a notice for each stretch that is left out."""
-    before_first = Line(0, "", lines[0].time if lines else None, -UNBOUNDED_NS, UNBOUNDED_NS, None)
-    after_last = before_first._replace(number=count + 1)
-    for previous, line in pairwise((before_first, *lines, after_last)):
-        if (first := previous.number + 1) < line.number:
-            text = f"Lines {first:,} to {line.number - 1:,} are omitted: see {log.file}"
-            yield _Row(source, previous._replace(number=first, text=text, timestamp=None), OMITTED)
+
+    def omission(after: Line, last_number: int) -> _Row:
+        text = f"Lines {after.number + 1:,} to {last_number:,} are omitted: see {log.file}"
+        return _Row(source, after._replace(number=after.number + 1, text=text, timestamp=None), OMITTED)
+
+    first_time = lines[0].time if lines else None
+    previous = Line(number=0, text="", time=first_time, earliest=-UNBOUNDED_NS, latest=UNBOUNDED_NS, timestamp=None)
+    for line in lines:
+        if line.number > previous.number + 1:
+            yield omission(previous, line.number - 1)
         if line.text.strip():
-            yield _Row(source, line, WARNS if WARNING.search(line.text, 0, 200) else PLAIN)
+            kind = WARNS if WARNING.search(line.text, 0, 200) else PLAIN
+            yield _Row(source, line, kind)
+        previous = line
+    if previous.number < total_lines:
+        yield omission(previous, total_lines)
 
 
-def _notes(lines: Sequence[Line], count: int, zone_ns: int, clock: Clock) -> Iterator[str]:
+def _notes(lines: Sequence[Line], total_lines: int, zone_ns: int, clock: Clock) -> Iterator[str]:
     """Yields what a reader must know to trust the times of a log."""
-    if len(lines) < count:
+    if len(lines) < total_lines:
         yield "too large to include in full, so only the lines near anomalies, faults and the end are here"
     if not any(line.timestamp for line in lines):
         if any(line.text.strip() for line in lines):
@@ -138,10 +162,13 @@ def _bounds(line: Line) -> list[int | None]:
     return [None if abs(time) >= UNBOUNDED_NS else microseconds(time) for time in (line.earliest, line.latest)]
 
 
-def _message_start(line: Line, text: str) -> int:
+def _message_start(line: Line, shown_text: str) -> int:
     """Returns the length of the prefix that a collapsed row hides, because it mostly repeats the time."""
-    if text.startswith("{"):
-        start = found.end() if (found := _JSON_MESSAGE.search(text)) else 0
-    else:
-        start = line.timestamp.end if line.timestamp and text.startswith(line.text[: line.timestamp.end]) else 0
-    return start if text[:start].isascii() else 0  # JavaScript counts other characters differently
+    prefix = ""
+    if shown_text.startswith("{"):
+        if message_field := _JSON_MESSAGE.search(shown_text):
+            prefix = shown_text[: message_field.end()]
+    elif line.timestamp:
+        prefix = line.text[: line.timestamp.end]
+    # Removing colours may have changed the prefix. JavaScript counts characters beyond ASCII differently.
+    return len(prefix) if shown_text.startswith(prefix) and prefix.isascii() else 0

@@ -4,8 +4,8 @@ The file may contain millions of messages, but a page only a few thousand. The f
 choose the interval to embed. The second pass reads that interval, and derives the nodes' initial states from the
 records before it.
 
-Three intervals are nested: the whole file, the embedded interval, and the initial view, which the page shows when it
-opens. The `focus` is the start and the end of the anomaly that the initial view should show.
+The last seconds before the end of the anomaly are its *lead-up*. The *embedded interval* is the lead-up, extended or
+cut to MAX_MESSAGES. The *initial view*, which the page shows when it opens, is the lead-up cut to MAX_INITIAL_MESSAGES.
 """
 
 from __future__ import annotations
@@ -57,6 +57,9 @@ class Interval:
     begin_ns: int
     end_ns: int
 
+    def __contains__(self, time: int) -> bool:
+        return self.begin_ns <= time <= self.end_ns
+
 
 @dataclass(frozen=True)
 class Outline:
@@ -89,10 +92,10 @@ class NodeState:
 
     role: str | None = None
     term: int | None = None
-    role_ns: int = 0
+    role_since_ns: int = 0
     commit: int | None = None
     down: str | None = None
-    down_ns: int = 0
+    down_since_ns: int = 0
     paused_as: tuple[str | None, int | None] = (None, None)
     """The role and term in which a paused node will continue."""
 
@@ -132,14 +135,15 @@ def read_messages(path: Path, listed: Sequence[str], focus: tuple[int, int] | No
     outline = _outline(path, listed)
     if outline is None:
         return None
-    if focus is not None and not outline.whole.begin_ns <= focus[1] <= outline.whole.end_ns:
-        focus = None
-    view = _initial_view(outline, focus)
+    anomaly = Interval(*focus) if focus else None
+    if anomaly is not None and anomaly.end_ns not in outline.whole:
+        anomaly = None
+    lead_up = _lead_up(outline.whole, anomaly)
     diagram = MessageDiagram(
         nodes=outline.nodes,
-        interval=_embedded_interval(outline, view),
-        first=_narrow(outline, view, focus),
-        focused=focus is not None,
+        interval=_embedded_interval(outline, lead_up),
+        first=_initial_view(outline.sends, lead_up, anomaly),
+        focused=anomaly is not None,
         total=len(outline.sends),
     )
     _Reader(diagram).read(path)
@@ -162,7 +166,7 @@ def records(path: Path) -> Iterator[tuple[int, str, Record]]:
 
 def _outline(path: Path, listed: Sequence[str]) -> Outline | None:
     sends: list[int] = []
-    seen: dict[str, None] = {}
+    node_names: dict[str, None] = {}
     begin: int | None = None
     end = 0
     for time, event, record in records(path):
@@ -173,52 +177,53 @@ def _outline(path: Path, listed: Sequence[str]) -> Outline | None:
         if event == "send":
             sends.append(time)
         if type(record.node) is str:
-            seen[record.node] = None
+            node_names[record.node] = None
         if type(record.peer) is str:
-            seen[record.peer] = None
+            node_names[record.peer] = None
     if begin is None:
         return None
-    others = sorted({plain(name, 40) for name in seen} - set(listed))
+    others = sorted({plain(name, 40) for name in node_names} - set(listed))
     return Outline(sorted(sends), [*listed, *others][:MAX_NODES], Interval(begin, max(end, begin + _MIN_INTERVAL_NS)))
 
 
-def _initial_view(outline: Outline, focus: tuple[int, int] | None) -> Interval:
+def _lead_up(file: Interval, anomaly: Interval | None) -> Interval:
     """Returns the interval that leads up to the end of the anomaly, or else to the end of the file."""
-    everything = outline.whole
-    if focus is None:
-        return Interval(max(everything.begin_ns, everything.end_ns - INITIAL_VIEW_NS), everything.end_ns)
-    end_ns = min(focus[1] + INITIAL_VIEW_NS // 10, everything.end_ns)
-    begin_ns = max(focus[0] - INITIAL_VIEW_NS // 10, end_ns - INITIAL_VIEW_NS, everything.begin_ns)
+    if anomaly is None:
+        return Interval(max(file.begin_ns, file.end_ns - INITIAL_VIEW_NS), file.end_ns)
+    margin_ns = INITIAL_VIEW_NS // 10
+    end_ns = min(anomaly.end_ns + margin_ns, file.end_ns)
+    begin_ns = max(anomaly.begin_ns - margin_ns, end_ns - INITIAL_VIEW_NS, file.begin_ns)
     return Interval(min(begin_ns, end_ns - _MIN_INTERVAL_NS), end_ns)
 
 
-def _narrow(outline: Outline, view: Interval, focus: tuple[int, int] | None) -> Interval:
-    """Shrinks the initial view to a legible number of messages, most of them before the anomaly's end."""
-    sends, end_ns = outline.sends, view.end_ns
-    if focus is not None:
-        newest = bisect_right(sends, focus[1]) + MAX_INITIAL_MESSAGES // 5  # a fifth may follow the anomaly
-        if newest < len(sends):
-            end_ns = min(end_ns, sends[newest])
-    oldest = bisect_right(sends, end_ns) - MAX_INITIAL_MESSAGES
-    begin_ns = max(view.begin_ns, sends[oldest]) if oldest > 0 else view.begin_ns
+def _initial_view(sends: Sequence[int], lead_up: Interval, anomaly: Interval | None) -> Interval:
+    """Shrinks the lead-up to a legible number of messages, of which a fifth may follow the anomaly."""
+    begin_ns, end_ns = lead_up.begin_ns, lead_up.end_ns
+    if anomaly is not None:
+        last_send = bisect_right(sends, anomaly.end_ns) + MAX_INITIAL_MESSAGES // 5
+        if last_send < len(sends):
+            end_ns = min(end_ns, sends[last_send])
+    first_send = bisect_right(sends, end_ns) - MAX_INITIAL_MESSAGES
+    if first_send > 0:
+        begin_ns = max(begin_ns, sends[first_send])
     return Interval(min(begin_ns, end_ns - _MIN_INTERVAL_NS), end_ns)
 
 
-def _embedded_interval(outline: Outline, view: Interval) -> Interval:
-    """Returns the largest interval around the initial view that stays within the message limit."""
+def _embedded_interval(outline: Outline, lead_up: Interval) -> Interval:
+    """Returns the largest interval around the lead-up that stays within the message limit."""
     sends = outline.sends
     if len(sends) <= MAX_MESSAGES:
         return outline.whole
-    view_low, view_high = bisect_left(sends, view.begin_ns), bisect_right(sends, view.end_ns)  # positions in `sends`
-    spare = MAX_MESSAGES - (view_high - view_low)
+    in_lead_up = range(bisect_left(sends, lead_up.begin_ns), bisect_right(sends, lead_up.end_ns))
+    spare = MAX_MESSAGES - len(in_lead_up)
     if spare <= 0:
-        return Interval(sends[view_high - MAX_MESSAGES], view.end_ns)
-    # Half of the spare messages go to each side, unless the file begins or ends there.
-    centred_low = max(0, view_low - spare // 2)
-    high = min(len(sends), centred_low + MAX_MESSAGES)
-    low = max(0, high - MAX_MESSAGES)
-    end_ns = outline.whole.end_ns if high == len(sends) else sends[high - 1]
-    return Interval(outline.whole.begin_ns if low == 0 else sends[low], max(end_ns, view.end_ns))
+        return Interval(sends[in_lead_up.stop - MAX_MESSAGES], lead_up.end_ns)
+    first_send = in_lead_up.start - spare // 2  # half of the spare messages go to each side
+    if first_send <= 0:
+        return Interval(outline.whole.begin_ns, max(sends[MAX_MESSAGES - 1], lead_up.end_ns))
+    if first_send + MAX_MESSAGES >= len(sends):
+        return Interval(sends[-MAX_MESSAGES], outline.whole.end_ns)
+    return Interval(sends[first_send], max(sends[first_send + MAX_MESSAGES - 1], lead_up.end_ns))
 
 
 class _Reader:
@@ -240,8 +245,8 @@ class _Reader:
                     self._arrive(time, event, record)
             elif event in ("fault-begin", "fault-end"):
                 self._fault(time, event, record)
-            elif time <= self._interval.end_ns and (node := self._node(record.node)) is not None:
-                self._apply(time, event, node, record)
+            elif time <= self._interval.end_ns:
+                self._apply(time, event, record)
         for node in range(len(self._diagram.nodes)):
             self._end_role(node, self._interval.end_ns)
             self._end_down(node, self._interval.end_ns)
@@ -253,54 +258,57 @@ class _Reader:
         index = self._node_index.get(name)
         return self._node_index.get(plain(name, 40)) if index is None else index
 
-    def _apply(self, time: int, event: str, node: int, record: Record) -> None:
+    def _apply(self, time: int, event: str, record: Record) -> None:
         """Applies a node's event. One that precedes the embedded interval is drawn at its start."""
+        node = self._node(record.node)
+        if node is None:
+            return
         state = self._states[node]
         drawn_ns = max(time, self._interval.begin_ns)
-        inside = time >= self._interval.begin_ns
-        if event in ("commit", "role"):
-            self._commit(time, node, whole(record.commit), inside)
-        if event == "send":
-            if inside and len(self._diagram.messages) < MAX_MESSAGES:
+        match event:
+            case "send":
                 self._send(time, node, record)
-        elif event in ("role", "start"):
-            if event == "start":
+            case "commit":
+                self._commit(time, node, whole(record.commit))
+            case "role":
+                self._commit(time, node, whole(record.commit))
+                if _role_and_term(record) != (state.role, state.term):
+                    self._begin_role(node, drawn_ns, *_role_and_term(record))
+            case "start":
                 self._end_down(node, drawn_ns)
-            self._begin_role(node, drawn_ns, record, restarted=event == "start")
-        elif event == "crash":
-            self._end_role(node, drawn_ns)
-            self._end_down(node, drawn_ns)
-            state.down, state.down_ns = "crashed", drawn_ns
-        elif event == "pause" and state.down is None:
-            paused_as = (state.role, state.term)
-            self._end_role(node, drawn_ns)
-            state.down, state.down_ns, state.paused_as = "paused", drawn_ns, paused_as
-        elif event == "resume" and state.down == "paused":
-            self._end_down(node, drawn_ns)
-            state.role, state.term = state.paused_as
-            state.role_ns = drawn_ns
+                self._begin_role(node, drawn_ns, *_role_and_term(record))
+            case "crash":
+                self._begin_down(node, drawn_ns, "crashed")
+            case "pause" if state.down is None:
+                state.paused_as = (state.role, state.term)
+                self._begin_down(node, drawn_ns, "paused")
+            case "resume" if state.down == "paused":
+                self._end_down(node, drawn_ns)
+                state.role, state.term = state.paused_as
+                state.role_since_ns = drawn_ns
 
-    def _begin_role(self, node: int, time: int, record: Record, *, restarted: bool) -> None:
-        """Starts a new role period for a node, unless the record repeats its current role and term."""
-        state = self._states[node]
-        role = None if record.role is None else plain(record.role, 24)
-        term = whole(record.term)
-        if not restarted and (role, term) == (state.role, state.term):
-            return
+    def _begin_role(self, node: int, time: int, role: str | None, term: int | None) -> None:
         self._end_role(node, time)
-        state.role, state.term, state.role_ns = role, term, time
+        state = self._states[node]
+        state.role, state.term, state.role_since_ns = role, term, time
 
-    def _commit(self, time: int, node: int, index: int | None, inside: bool) -> None:
+    def _begin_down(self, node: int, time: int, reason: str) -> None:
+        self._end_role(node, time)
+        self._end_down(node, time)
+        state = self._states[node]
+        state.down, state.down_since_ns = reason, time
+
+    def _commit(self, time: int, node: int, index: int | None) -> None:
         state = self._states[node]
         if index is None or index <= 0 or index == state.commit:
             return
         state.commit = index
-        if inside and len(self._diagram.commits) < MAX_COMMITS:
+        if time in self._interval and len(self._diagram.commits) < MAX_COMMITS:
             self._diagram.commits.append((node, time, index))
 
     def _send(self, time: int, node: int, record: Record) -> None:
         peer = self._node(record.peer)
-        if peer is None:
+        if peer is None or len(self._diagram.messages) >= MAX_MESSAGES:
             return
         text = "" if record.text is None else plain(record.text, 300)
         message = Message(time, node, peer, plain(record.message, 30), text, whole(record.term))
@@ -322,20 +330,29 @@ class _Reader:
 
     def _fault(self, time: int, event: str, record: Record) -> None:
         name = plain(record.fault if record.fault is not None else record.text, 40)
-        description, from_ns, to_ns = self._diagram.faults.get(name, (plain(record.text or name, 80), time, None))
-        self._diagram.faults[name] = (description, from_ns, to_ns if event == "fault-begin" else time)
+        faults = self._diagram.faults
+        if name not in faults:
+            faults[name] = (plain(record.text or name, 80), time, None)
+        if event == "fault-end":
+            description, from_ns, _ = faults[name]
+            faults[name] = (description, from_ns, time)
 
     def _end_role(self, node: int, time: int) -> None:
         state = self._states[node]
-        if state.role is not None and time > state.role_ns:
-            self._diagram.roles.append((node, state.role_ns, time, state.role, state.term))
+        if state.role is not None and time > state.role_since_ns:
+            self._diagram.roles.append((node, state.role_since_ns, time, state.role, state.term))
         state.role = None
 
     def _end_down(self, node: int, time: int) -> None:
         state = self._states[node]
-        if state.down is not None and time > state.down_ns:
-            self._diagram.downs.append((node, state.down_ns, time, state.down))
+        if state.down is not None and time > state.down_since_ns:
+            self._diagram.downs.append((node, state.down_since_ns, time, state.down))
         state.down = None
+
+
+def _role_and_term(record: Record) -> tuple[str | None, int | None]:
+    role = None if record.role is None else plain(record.role, 24)
+    return role, whole(record.term)
 
 
 def _message_id(value: Any) -> str | int:
@@ -375,9 +392,9 @@ def message_columns(diagram: MessageDiagram) -> dict[str, Any]:
 def fault_bars(diagram: MessageDiagram, context: DiagramContext) -> list[dict[str, Any]]:
     """Returns the history's faults, plus those recorded only in messages.jsonl."""
     rows = fault_rows(context.faults, context.colours, context.end_ns)
-    known = {fault.id for fault in context.faults}
+    ids_in_history = {fault.id for fault in context.faults}
     for name, (description, from_ns, to_ns) in diagram.faults.items():
-        if name in known:
+        if name in ids_in_history:
             continue
         kind = description.split(" ")[0]
         rows.append(

@@ -22,7 +22,7 @@ from markupsafe import Markup
 
 from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.history import History
+from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.results.analysis.cause.verdict_json import address
 from raftstorm.results.analysis.read_consistency import modes, stale_reads
@@ -58,7 +58,7 @@ from raftstorm.results.views.report.anomalies import (
 from raftstorm.results.views.report.anomaly_diagram import MAX_OPERATIONS, DiagramContext, response_ns, window
 from raftstorm.results.views.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.views.report.log_panel import log_panel
-from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
+from raftstorm.results.views.report.messages import Interval, MessageDiagram, fault_bars, message_columns, read_messages
 from raftstorm.results.views.report.timeline_tracks import probability_track
 from raftstorm.results.views.report.violation_diagram import draw_violation
 from raftstorm.results.views.template_cache import html_environment
@@ -101,7 +101,7 @@ def render_history(path: Path, verdict: Mapping[str, Any], history: History) -> 
 
 
 def page(data: RunData) -> str:
-    return _environment().get_template("page.html.j2").render(**_context(data))
+    return _environment().get_template("page.html.j2").render(**_template_variables(data))
 
 
 @cache
@@ -132,13 +132,11 @@ def _environment() -> Environment:
     return environment
 
 
-def _context(data: RunData) -> dict[str, Any]:
-    """Returns the variables of the templates."""
+def _template_variables(data: RunData) -> dict[str, Any]:
     model, verdict = data.model, decode_verdict(data.verdict)
     colours = kind_colours(model.faults)
     context = DiagramContext(model.faults, colours, model.leader_periods, model.end_ns)
     word, sentence = formatting.describe_verdict(data.verdict)
-    others = [event for event in model.nemesis if event.fault is None]  # notes, load changes and final steps
     return {
         **_assets(),
         **_findings(data, context),
@@ -160,8 +158,7 @@ def _context(data: RunData) -> dict[str, Any]:
         "modes": modes(verdict),
         "isolation": isolation_lines(verdict),
         "faults": model.faults,
-        "notes": [(event.time, note_text(event)) for event in others if event.f in (LOAD, NOTE)],
-        "healings": [event for event in others if event.f not in (LOAD, NOTE) and event.type is not EventType.INVOKE],
+        **_notes_and_healings(data),
         "colours": colours,
         "fault_table": verdict.faults,
         "latencies": verdict.latencies,
@@ -170,14 +167,27 @@ def _context(data: RunData) -> dict[str, Any]:
         "nodes": data.nodes,
         "node_names": data.node_names,
         "simulated": recorded_backend(model.run).simulated,
-        "history_json": embed_json(_history(data, context)),
+        "history_json": embed_json(_timeline_data(data, context)),
     }
+
+
+def _notes_and_healings(data: RunData) -> dict[str, Any]:
+    """Sorts the nemesis's events that belong to no fault into notes and the final healing steps."""
+    notes, healings = [], []
+    for event in data.model.nemesis:
+        if event.fault is not None:
+            continue
+        if event.f in (LOAD, NOTE):
+            notes.append((event.time, note_text(event)))
+        elif event.type is not EventType.INVOKE:
+            healings.append(event)
+    return {"notes": notes, "healings": healings}
 
 
 def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
     """Returns the variables for the anomalies and their causes, and for the messages and logs around them."""
     verdict, causes = decode_verdict(data.verdict), causes_of(data)
-    views = _with_messages(data, context, describe_anomalies(data, context, causes))
+    views = _with_violation_diagrams(data, context, describe_anomalies(data, context, causes))
     groups = group_by_cause(views, causes)
     messages = _message_diagram(data, views)
     logs = None if data.standalone else log_panel(data, views, causes)
@@ -188,13 +198,15 @@ def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
         "groups": groups,
         "headline": headline(verdict, groups[0].clearest.number - 1, causes) if groups else None,
         "messages": messages,
-        "messages_json": None if messages is None else embed_json(_messages(messages, context, views)),
+        "messages_json": None if messages is None else embed_json(_message_data(messages, context, views)),
         "logs": logs,
         "logs_json": embed_json(logs),
     }
 
 
-def _with_messages(data: RunData, context: DiagramContext, views: Sequence[AnomalyView]) -> Sequence[AnomalyView]:
+def _with_violation_diagrams(
+    data: RunData, context: DiagramContext, views: Sequence[AnomalyView]
+) -> Sequence[AnomalyView]:
     """Adds message diagrams to the violations that the simulator detected, which have no operations to draw."""
     anomalies = decode_verdict(data.verdict).anomalies
 
@@ -237,16 +249,19 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
         (f"{outcomes[EventType.INFO]:,}", "indeterminate"),
     ]
     if model.faults or not data.standalone:
-        # The verdict's count leaves out faults that met no traffic. It is preferred, because the banner shows it too.
-        effective = sum(each.effective for each in model.faults) if verdict.faults is None else verdict.effective_faults
+        if verdict.faults is None:
+            effective = sum(1 for fault in model.faults if fault.effective)
+        else:
+            effective = verdict.effective_faults  # as in the banner, this leaves out faults that met no traffic
+        nodes = mappings(model.run.get("nodes"))
         facts.append((f"{effective:,} of {len(model.faults):,}", "faults took effect"))
-        facts.append((f"{len(mappings(model.run.get('nodes'))) or '–'}", "nodes"))
+        facts.append((str(len(nodes)) if nodes else "–", "nodes"))
     if data.timed:
         facts.append((f"{model.end_ns / 1e9:.1f} s", "of history"))
     return facts
 
 
-def _history(data: RunData, context: DiagramContext) -> dict[str, Any]:
+def _timeline_data(data: RunData, context: DiagramContext) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
     verdict = decode_verdict(data.verdict)
     anomaly_numbers: dict[int, int] = {}
@@ -284,24 +299,32 @@ def _message_diagram(data: RunData, views: Sequence[AnomalyView]) -> MessageDiag
         return None  # the file was removed in the meantime
 
 
-def _messages(diagram: MessageDiagram, context: DiagramContext, views: Sequence[AnomalyView]) -> dict[str, Any]:
+def _message_data(diagram: MessageDiagram, context: DiagramContext, views: Sequence[AnomalyView]) -> dict[str, Any]:
     """Returns the data for the message diagram, with the anomalies' operations that fall into its interval."""
-    interval, operations = diagram.interval, []
+    rows = []
     for view in views[:MAX_DRAWN]:
         for position, operation in enumerate(view.operations[:MAX_OPERATIONS], 1):
-            end_ns = response_ns(operation)
-            if operation.invoke.time > interval.end_ns or (end_ns and end_ns < interval.begin_ns):
-                continue
-            row = {
-                "from": microseconds(operation.invoke.time),
-                "to": None if end_ns is None else microseconds(end_ns),
-                "text": f"process {operation.process}: {formatting.label(operation)}",
-                "key": "" if operation.key is None else plain(operation.key, 40),
-                "index": operation.invoked,
-                "number": f"{view.number}.{position}" if len(views) > 1 else f"{position}",
-            }
-            operations.append(row)
-    return {**message_columns(diagram), "faults": fault_bars(diagram, context), "operations": operations}
+            if _overlaps(operation, diagram.interval):
+                number = f"{view.number}.{position}" if len(views) > 1 else str(position)
+                rows.append(_operation_row(operation, number))
+    return {**message_columns(diagram), "faults": fault_bars(diagram, context), "operations": rows}
+
+
+def _overlaps(operation: Operation, interval: Interval) -> bool:
+    end_ns = response_ns(operation) or interval.end_ns  # without a response, the operation is still open
+    return operation.invoke.time <= interval.end_ns and end_ns >= interval.begin_ns
+
+
+def _operation_row(operation: Operation, number: str) -> dict[str, Any]:
+    end_ns = response_ns(operation)
+    return {
+        "from": microseconds(operation.invoke.time),
+        "to": None if end_ns is None else microseconds(end_ns),
+        "text": f"process {operation.process}: {formatting.label(operation)}",
+        "key": "" if operation.key is None else plain(operation.key, 40),
+        "index": operation.invoked,
+        "number": number,
+    }
 
 
 def embed_json(data: Any) -> Markup:
@@ -326,9 +349,6 @@ def _hash(script: str) -> str:
     return base64.b64encode(hashlib.sha256(script.encode()).digest()).decode()
 
 
-# Splits the explanation of a cause into text fragments that link to their evidence.
-
-
 class Link(NamedTuple):
     """The text of a link, with the unlinked punctuation before and after it."""
 
@@ -340,6 +360,7 @@ class Link(NamedTuple):
 
 
 def links(claims: Iterable[Claim]) -> Iterator[Link]:
+    """Splits the explanation of a cause into text fragments that link to their evidence."""
     for claim in claims:
         match = _PUNCTUATION.match(plain(claim.text, MAX_CHARACTERS))
         assert match is not None, "the pattern matches any text"

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -74,71 +74,88 @@ class _Message:
 def draw_violation(path: Path, nodes: Sequence[str], anomaly: StoredAnomaly, context: DiagramContext) -> Drawing | None:
     """Draws an anomaly from verdict.json. Returns None if there are no relevant messages. Raises OSError."""
     details = anomaly.details
-    stated_ns = stated_time(anomaly)
-    found_ns = context.end_ns if stated_ns is None else stated_ns
-    # The offenders are the nodes that any detail names, alone or in a list, or else all nodes.
-    named = {name for value in details.values() for name in (value, *listing(value)) if isinstance(name, str)}
-    offenders = named.intersection(nodes) or set(nodes)
-    reader = _Reader(offenders, plain(details.get("rule") or ""), whole(details.get("term")))
-    reader.read(path, found_ns + 500_000)  # the time was rounded to milliseconds
+    stated_ns = stated_time(anomaly)  # rounded to milliseconds
+    if stated_ns is None:
+        stated_ns = context.end_ns
+    reader = _Reader(_involved_nodes(details, nodes), plain(details.get("rule") or ""), whole(details.get("term")))
+    reader.read(path, until_ns=stated_ns + 500_000)
     messages = sorted(reader.votes or reader.others, key=lambda message: message.sent_ns)
-    found_ns = max([found_ns, *(message.until_ns or 0 for message in messages)])
-    return _draw(messages, reader, nodes, found_ns, details.get("node"), context) if messages else None
+    if not messages:
+        return None
+    found_ns = max(stated_ns, *(message.until_ns or 0 for message in messages))
+    return _draw(messages, reader, nodes, found_ns, details.get("node"), context)
+
+
+def _involved_nodes(details: Mapping[str, Any], nodes: Sequence[str]) -> set[str]:
+    """Returns the nodes that any detail names, alone or in a list, or else all nodes."""
+    values = list(details.values())
+    for value in details.values():
+        values += listing(value)
+    return {node for node in nodes if node in values} or set(nodes)
 
 
 class _Reader:
     """A reader that collects the last messages of the nodes involved in a violation, node downtimes, and leaders."""
 
-    def __init__(self, offenders: set[str], rule: str, term: int | None) -> None:
-        self._offenders, self._term = offenders, term
-        self._elections = _ABOUT_ELECTIONS.search(rule) is not None
+    def __init__(self, involved: set[str], rule: str, term: int | None) -> None:
+        self._involved, self._term = involved, term
+        self._is_about_elections = _ABOUT_ELECTIONS.search(rule) is not None
         self.votes: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.others: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.downs: list[_Downtime] = []
         self.leader_spans: list[RolePeriod] = []
+        self._open_span_positions: dict[str, int] = {}
+        self._in_flight: dict[str, _Message] = {}
 
     def read(self, path: Path, until_ns: int) -> None:
-        sent: dict[Any, _Message] = {}
         for time, event, record in records(path):
             if time > until_ns:
                 return
-            if event == "send" and {plain(record.node, 40), plain(record.peer, 40)} & self._offenders:
-                self._send(time, record, sent)
-            elif event in ("deliver", "drop") and (message := sent.pop(plain(record.message, 30), None)):
-                message.until_ns, message.lost = time, event == "drop"
-            elif event == "role":
-                self._role(time, plain(record.node, 40), record.role, whole(record.term))
-            elif event == "crash":
-                self._role(time, plain(record.node, 40), role=None, term=None)
-                self.downs.append(_Downtime(plain(record.node, 40), time))
-            elif event == "start":
-                self._start(time, plain(record.node, 40))
+            match event:
+                case "send":
+                    self._send(time, record)
+                case "deliver" | "drop":
+                    if message := self._in_flight.pop(plain(record.message, 30), None):
+                        message.until_ns = time
+                        message.lost = event == "drop"
+                case "role":
+                    self._role(time, plain(record.node, 40), record.role, whole(record.term))
+                case "crash":
+                    self._end_leadership(time, plain(record.node, 40))
+                    self.downs.append(_Downtime(plain(record.node, 40), time))
+                case "start":
+                    self._start(time, plain(record.node, 40))
 
     def _role(self, time: int, node: str, role: Any, term: int | None) -> None:
-        """Records a node's role. A leader repeats its role after each commit, which only extends the current span."""
-        last = next((span for span in self.leader_spans if span.node == node and span.end_ns == _OPEN_NS), None)
-        if last is not None and (role, term) != (last.role, last.term):
-            self.leader_spans[self.leader_spans.index(last)] = last._replace(end_ns=time)
-            last = None
-        if last is None and role == LEADER:
+        position = self._open_span_positions.get(node)
+        if role == LEADER and position is not None and self.leader_spans[position].term == term:
+            return  # a leader repeats its role after each commit
+        self._end_leadership(time, node)
+        if role == LEADER:
+            self._open_span_positions[node] = len(self.leader_spans)
             self.leader_spans.append(RolePeriod(node, LEADER, term, time, _OPEN_NS))
+
+    def _end_leadership(self, time: int, node: str) -> None:
+        position = self._open_span_positions.pop(node, None)
+        if position is not None:
+            self.leader_spans[position] = self.leader_spans[position]._replace(end_ns=time)
 
     def _start(self, time: int, node: str) -> None:
         for down in self.downs:
             if down.node == node and down.started_ns is None:
                 down.started_ns = time
 
-    def _send(self, time: int, record: Record, sent: dict[Any, _Message]) -> None:
-        """Keeps a message unless it is routine, and adds it to `sent`, where its delivery or loss will find it."""
+    def _send(self, time: int, record: Record) -> None:
+        sender, receiver = plain(record.node, 40), plain(record.peer, 40)
         text = plain(record.text or "", 300)
-        message = _Message(time, plain(record.node, 40), plain(record.peer, 40), text, whole(record.term))
-        if self._elections and text.startswith(_VOTES) and self._term in (None, message.term):
-            self.votes.append(message)
-        elif not text.startswith(_ROUTINE):
-            self.others.append(message)
-        else:
+        if self._involved.isdisjoint((sender, receiver)) or text.startswith(_ROUTINE):
             return
-        sent[plain(record.message, 30)] = message
+        message = _Message(time, sender, receiver, text, whole(record.term))
+        self._in_flight[plain(record.message, 30)] = message
+        if self._is_about_elections and text.startswith(_VOTES) and self._term in (None, message.term):
+            self.votes.append(message)
+        else:
+            self.others.append(message)
 
 
 def _draw(
@@ -156,24 +173,36 @@ def _draw(
     while scale.positions[-1] > MAX_WIDTH and len(messages) > MIN_MESSAGES:
         messages = messages[1:]
         scale = _scale(messages, downs, found_ns)
+
     picture = Drawing(right=scale.positions[-1], width=scale.positions[-1] + 8)
     draw_faults(picture, context, scale)
+    rails = _draw_rails(picture, shown)
+    picture.leaders += _state_bars(reader, rails, scale, found_ns)
+    _draw_messages(picture, messages, rails, scale)
+    if offender in shown:
+        picture.found.append(Label(scale.at(found_ns), rails[offender], ""))
+    draw_axis(picture, (), scale)
+    return picture
+
+
+def _draw_rails(picture: Drawing, nodes: Sequence[str]) -> dict[str, float]:
     picture.rows_top = picture.height
-    row = TALL_ROW if len(shown) <= FEW_NODES else ROW
-    rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}
+    spacing = TALL_ROW if len(nodes) <= FEW_NODES else ROW
+    rails = {name: picture.height + ROW / 2 + number * spacing for number, name in enumerate(nodes)}
     picture.rows += [Label(GUTTER - 12, rail + 4, shorten(name, 15)) for name, rail in rails.items()]
-    picture.height = picture.height + ROW + row * (len(shown) - 1) + 4
+    picture.height += ROW + spacing * (len(nodes) - 1) + 4
+    return rails
+
+
+def _state_bars(reader: _Reader, rails: Mapping[str, float], scale: Scale, found_ns: int) -> Iterator[Bar]:
+    """Yields a bar for each visible period in which a node was the leader, or was down."""
     for span in reader.leader_spans:
         if span.node in rails and span.end_ns >= scale.begin_ns:
             clipped = span._replace(end_ns=min(span.end_ns, found_ns))
-            picture.leaders.append(leader_bar(clipped, scale, rails[span.node] - 8))
-    for down in downs:
-        if (down.started_ns or found_ns) >= scale.begin_ns:
-            picture.leaders.append(_downtime_bar(down, scale, rails[down.node] - 8, found_ns))
-    _draw_messages(picture, [one for one in messages if {one.sender, one.receiver} <= {*rails}], rails, scale)
-    picture.found = [Label(scale.at(found_ns), rail, "") for name, rail in rails.items() if name == offender]
-    draw_axis(picture, (), scale)
-    return picture
+            yield leader_bar(clipped, scale, rails[span.node] - 8)
+    for down in reader.downs:
+        if down.node in rails and (down.started_ns or found_ns) >= scale.begin_ns:
+            yield _downtime_bar(down, scale, rails[down.node] - 8, found_ns)
 
 
 def _scale(messages: Sequence[_Message], downs: Sequence[_Downtime], found_ns: int) -> Scale:
@@ -197,29 +226,34 @@ def _downtime_bar(down: _Downtime, scale: Scale, y: float, found_ns: int) -> Bar
 
 def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mapping[str, float], scale: Scale) -> None:
     """Draws the message arrows, omitting labels that would overlap. The tooltip always has the full text."""
-    free: dict[float, float] = {}  # for each height of labels, the position from which it is free
+    label_end_by_y: dict[float, float] = {}
     for message in messages:
-        x, from_y, to_y = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]
-        points_down = to_y > from_y
-        margin = 9 if points_down else -9  # the arrow starts and ends this far from the rails
-        arrived = message.until_ns is not None and not message.lost
-        end_x = scale.positions[-1] if message.until_ns is None else scale.at(message.until_ns)
-        label, text_y = _label(message), from_y + (20 if points_down else -12)
-        text_x = min(x + 6, scale.positions[-1] - SMALL_PX * len(label))
-        fits = free.get(text_y, 0.0) <= text_x
-        if fits:
-            free[text_y] = text_x + 6 + SMALL_PX * len(label)
-        picture.arrows.append(
-            Arrow(
-                x=x,
-                y=from_y + margin,
-                end_x=end_x,
-                end_y=to_y - margin if arrived else (from_y + to_y) / 2,
-                text=label if fits else "",
-                text_x=text_x,
-                text_y=text_y,
-                title=f"{message.sender} to {message.receiver}: {message.text}{' (lost)' if message.lost else ''}",
-                kind="vote" if message.text.startswith(_VOTES) else "other",
-                lost=message.lost,
-            )
-        )
+        if message.sender in rails and message.receiver in rails:
+            arrow = _arrow(message, rails[message.sender], rails[message.receiver], scale)
+            if arrow.text_x < label_end_by_y.get(arrow.text_y, 0.0):
+                arrow.text = ""
+            else:
+                label_end_by_y[arrow.text_y] = arrow.text_x + 6 + SMALL_PX * len(arrow.text)
+            picture.arrows.append(arrow)
+
+
+def _arrow(message: _Message, from_y: float, to_y: float, scale: Scale) -> Arrow:
+    x = scale.at(message.sent_ns)
+    right_edge = scale.positions[-1]
+    points_down = to_y > from_y
+    margin = 9 if points_down else -9  # the arrow starts and ends this far from the rails
+    has_arrived = message.until_ns is not None and not message.lost
+    label = _label(message)
+    title = f"{message.sender} to {message.receiver}: {message.text}"
+    return Arrow(
+        x=x,
+        y=from_y + margin,
+        end_x=right_edge if message.until_ns is None else scale.at(message.until_ns),
+        end_y=to_y - margin if has_arrived else (from_y + to_y) / 2,
+        text=label,
+        text_x=min(x + 6, right_edge - SMALL_PX * len(label)),
+        text_y=from_y + 20 if points_down else from_y - 12,
+        title=f"{title} (lost)" if message.lost else title,
+        kind="vote" if message.text.startswith(_VOTES) else "other",
+        lost=message.lost,
+    )
