@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -41,6 +41,13 @@ Call = Callable[[Any, Invocation, int], Awaitable[Response]]
 
 RECENT_NS: Final = 500_000_000
 """A node that served a request this recently keeps its clients despite an error, such as a transaction conflict."""
+
+
+class _RequestKind(NamedTuple):
+    """A system may serve some kinds of request on any node, and others only on its leader."""
+
+    read_only: bool
+    read_mode: str | None
 
 
 async def registers(session: Registers, invocation: Invocation, min_index: int) -> Response:
@@ -93,11 +100,12 @@ class SessionClient:
         self._world = world
         self._nodes: Final = nodes
         self._call = call
-        self._session = session
+        self._name = session
         self._timeout_s = timeout_s
         self._spread_reads = spread_reads
         self._sessions: dict[str, Session] = {}
         self._session_names: dict[str, str] = defaultdict(lambda: session)
+        """By node. Sessions have the client's name, unless `_connect` gives them another."""
         self._reads = 0
         self._highest_index = 0
         self._search = search or LeaderSearch(nodes)
@@ -117,35 +125,19 @@ class SessionClient:
                 completion = await self._invoke(msgspec.structs.replace(invocation, node=node.name))
         except TimeoutError:
             self._sessions.pop(node.name).close()  # the response may still arrive
-            return self._completion(EventType.FAIL, node, None, f"timeout: after {invocation.timeout_s:.3f} s")
+            return self._failure(node, f"timeout: after {invocation.timeout_s:.3f} s")
         return msgspec.structs.replace(completion, back_off_s=min(BACK_OFF_S, invocation.timeout_s / 4))
 
     async def _invoke(self, invocation: Invocation) -> Completion:
-        read_only = is_read_only(invocation.f, invocation.value, invocation.read)
-        kind = (read_only, invocation.read)  # LeaderSearch learns for each kind whether only the leader serves it
-        node = self._node_for(invocation, kind)
+        kind = _RequestKind(is_read_only(invocation.f, invocation.value, invocation.read), invocation.read)
+        node = self._choose_node(invocation, kind)
         min_index = self._highest_index if invocation.read == SEQUENTIAL else None
         try:
-            response = await self._request(node, invocation, min_index)
-        except Refused as error:
-            return self._completion(EventType.FAIL, node, min_index, str(error))
-        except NotLeader as error:
-            self._search.rejected(node, kind)
-            text = f"{NOT_LEADER}: {error}".removesuffix(": ")
-            return self._completion(EventType.FAIL, node, min_index, text, BACK_OFF_S)
-        except Definite as error:
-            self._search.failed(node, kind, self._world.now())
-            return self._completion(EventType.FAIL, node, min_index, str(error), BACK_OFF_S)
-        except Indefinite as error:
-            self._search.failed(node, kind, self._world.now())
-            # A published port accepts connections for a dead server, so an indefinite error can come at once too.
-            # Stored simulations were recorded without this back-off.
-            back_off_s = 0 if getattr(self._system, "simulated", False) else BACK_OFF_S
-            outcome = EventType.FAIL if read_only else EventType.INFO
-            completion = self._completion(outcome, node, min_index, str(error), back_off_s)
-            if isinstance(error, Unacknowledged):
-                return msgspec.structs.replace(completion, value=error.element)
-            return completion
+            if node.name not in self._sessions:
+                self._connect(node, needs_own_name=invocation.node is not None and not kind.read_only)
+            response = await self._call(self._sessions[node.name], invocation, min_index or 0)
+        except (Definite, Indefinite) as error:
+            return msgspec.structs.replace(self._handle_error(error, node, kind), min_index=min_index)
         self._search.served(node, kind, self._world.now())
         self._highest_index = max(self._highest_index, response.log_index or 0)
         return self._ok(invocation, response, node, min_index)
@@ -156,7 +148,7 @@ class SessionClient:
             session.close()
         self._sessions.clear()
 
-    def _node_for(self, invocation: Invocation, kind: Hashable) -> Node:
+    def _choose_node(self, invocation: Invocation, kind: Hashable) -> Node:
         if invocation.node is not None:
             return next(node for node in self._nodes if node.name == invocation.node)
         if not self._spread_reads or invocation.f != "read":
@@ -164,19 +156,15 @@ class SessionClient:
         self._reads += 1
         return self._nodes[(self._reads - 1) % len(self._nodes)]
 
-    async def _request(self, node: Node, invocation: Invocation, min_index: int | None) -> Response:
-        session = self._sessions.get(node.name)
-        if session is None:
-            # With client faults, each group of processes reaches the node in its own way.
-            view = node.seen_by(self._process) if getattr(node, "client_views", None) else node
-            if invocation.node is not None and not is_read_only(invocation.f, invocation.value, invocation.read):
-                # Each session numbers its commands from the start. Under the name of this client's other session, they
-                # would be mistaken for retries.
-                self._session_names[node.name] = f"{self._session}-{node.name}"
-            name = self._session_names[node.name]
-            session = self._system.connect(self._world, view, timeout_s=self._timeout_s, session=name)
-            self._sessions[node.name] = session
-        return await self._call(session, invocation, min_index or 0)
+    def _connect(self, node: Node, *, needs_own_name: bool) -> None:
+        # With client faults, each group of processes reaches the node in its own way.
+        view = node.seen_by(self._process) if getattr(node, "client_views", None) else node
+        if needs_own_name:
+            # Each session numbers its updates from the start. If a second session sent updates under the same name,
+            # they would be mistaken for retries.
+            self._session_names[node.name] = f"{self._name}-{node.name}"
+        name = self._session_names[node.name]
+        self._sessions[node.name] = self._system.connect(self._world, view, timeout_s=self._timeout_s, session=name)
 
     def _ok(self, invocation: Invocation, response: Response, node: Node, min_index: int | None) -> Completion:
         return Completion(
@@ -197,31 +185,37 @@ class SessionClient:
         others = (each.seen_by(self._process) for each in self._nodes if each is not node)
         return next((each.name for each in others if (each.host, each.port) == address), None)
 
-    def _completion(
-        self, outcome: EventType, node: Node, min_index: int | None, error: str, back_off_s: float = 0
-    ) -> Completion:
-        return Completion(
-            type=outcome,
-            node=node.name,
-            min_index=min_index,
-            session=self._session_names[node.name],
-            error=error,
-            back_off_s=back_off_s,
-        )
+    def _handle_error(self, error: Definite | Indefinite, node: Node, kind: _RequestKind) -> Completion:
+        """Reports an error to the search for the leader, and returns the operation's completion."""
+        if isinstance(error, Refused):
+            return self._failure(node, str(error))
+        if isinstance(error, NotLeader):
+            self._search.rejected(node, kind)
+            return self._failure(node, f"{NOT_LEADER}: {error}".removesuffix(": "), BACK_OFF_S)
+        self._search.failed(node, kind, self._world.now())
+        if isinstance(error, Definite):
+            return self._failure(node, str(error), BACK_OFF_S)
 
+        # An indefinite error can come at once too, because a container's port accepts connections for a dead server.
+        # Stored simulations were recorded without this back-off.
+        back_off_s = 0 if getattr(self._system, "simulated", False) else BACK_OFF_S
+        completion = self._failure(node, str(error), back_off_s)
+        if not kind.read_only:
+            completion = msgspec.structs.replace(completion, type=EventType.INFO)
+        if isinstance(error, Unacknowledged):
+            completion = msgspec.structs.replace(completion, value=error.element)
+        return completion
 
-# Directs clients to the leader, in systems whose followers reject requests with `NotLeader`.
-#
-# The clients of a workload share one guess of the leader, which moves to the next node when that node stops serving.
-# If a node has several clients, the oldest ignores the guess and stays with that node. That client keeps testing a
-# deposed leader, and discovers a new leader while the old one still responds.
-#
-# Only the kinds of request that some node has rejected follow the guess, so replicas still get the reads that they
-# serve.
+    def _failure(self, node: Node, error: str, back_off_s: float = 0) -> Completion:
+        session = self._session_names[node.name]
+        return Completion(type=EventType.FAIL, node=node.name, session=session, error=error, back_off_s=back_off_s)
 
 
 class LeaderSearch:
-    """The shared guess. Clients report the outcome of each request with its `kind`, such as "linearizable read"."""
+    """Directs clients to the leader, in systems whose followers reject requests with `NotLeader`.
+
+    The clients of a workload share one guess of the leader, which moves on when the guessed node stops serving. A kind
+    of request follows the guess once some node has rejected it. Until then, it goes to the client's `home` node."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._nodes = nodes
@@ -242,6 +236,7 @@ class LeaderSearch:
         if kind not in self._leader_only:
             return home
         clients = self._clients[home.name]
+        # One client stays at home. It keeps testing a deposed leader, and finds a new one while the old still responds.
         is_oldest_of_several = len(clients) > 1 and clients[0] is client
         return home if is_oldest_of_several else self._guess
 

@@ -10,7 +10,7 @@ size, which it derives from the key and the size. A read is recorded as that siz
 from __future__ import annotations
 
 from random import Random
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -35,47 +35,62 @@ LARGE: Final = 1024
 """The size of the smallest large value. Smaller numbers are written as they are."""
 
 
+class _LiveKey(NamedTuple):
+    number: int
+    written_ns: int
+
+
 class ColdRegisters(msgspec.Struct, frozen=True):
-    """`live` holds the number and the time of each key that has a value, oldest first. `used` counts all keys."""
+    """An immutable generator: `next` returns an operation together with the generator's next state."""
 
     prefix: str
     mode: str
     deletes: bool
     max_value_bytes: int
-    live: tuple[tuple[int, int], ...] = ()
+    live: tuple[_LiveKey, ...] = ()
+    """The keys that have a value, oldest first."""
     used: int = 0
+    """How many keys have ever been written. They are numbered from 0."""
     writes: int = 0
 
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
         writers = context.narrow(writer_threads(context.all))
-        if not writers.free or (self.used and context.rng.fraction() >= UPDATE_SHARE):
-            key = key_name(self.prefix, context.rng.below(self.used or 1))
-            return fill(Invocation(f="read", key=key, read=self.mode), context), self
-        return self._next_update(context, writers)
-
-    def _next_update(self, context: Context, writers: Context) -> Step:
-        """Deletes the oldest key if that is due, or else writes a key. Without deletes, the oldest is overwritten."""
-        oldest, written_ns = self.live[0] if self.live else (0, context.time)
-        is_full = len(self.live) >= LIVE_KEYS
-        if self.deletes and (is_full or context.time - written_ns >= LIFETIME_NS):
-            delete = Invocation(f="write", key=key_name(self.prefix, oldest))
-            return fill(delete, writers), msgspec.structs.replace(self, live=self.live[1:])
-        number = oldest if is_full else self._key_to_write(context)
-        write = Invocation(f="write", key=key_name(self.prefix, number), value=self._value(context))
-        others = [(other, time_ns) for other, time_ns in self.live if other != number]
-        live = (*others, (number, context.time))
-        after = msgspec.structs.replace(self, live=live, used=max(self.used, number + 1), writes=self.writes + 1)
-        return fill(write, writers), after
+        if writers.free and self._draws_update(context):
+            return self._delete_oldest(writers) if self._is_delete_due(context.time) else self._write(context, writers)
+        key = key_name(self.prefix, context.rng.below(max(self.used, 1)))
+        return fill(Invocation(f="read", key=key, read=self.mode), context), self
 
     def update(self, context: Context, event: Event) -> Generator:
         return self
 
+    def _draws_update(self, context: Context) -> bool:
+        return self.used == 0 or context.rng.fraction() < UPDATE_SHARE
+
+    def _is_delete_due(self, now_ns: int) -> bool:
+        if not self.deletes or not self.live:
+            return False
+        return len(self.live) >= LIVE_KEYS or now_ns - self.live[0].written_ns >= LIFETIME_NS
+
+    def _delete_oldest(self, writers: Context) -> Step:
+        delete = Invocation(f="write", key=key_name(self.prefix, self.live[0].number))
+        return fill(delete, writers), msgspec.structs.replace(self, live=self.live[1:])
+
+    def _write(self, context: Context, writers: Context) -> Step:
+        number = self._key_to_write(context)
+        write = Invocation(f="write", key=key_name(self.prefix, number), value=self._value(context))
+        other_keys = [key for key in self.live if key.number != number]
+        live = (*other_keys, _LiveKey(number, context.time))
+        after = msgspec.structs.replace(self, live=live, used=max(self.used, number + 1), writes=self.writes + 1)
+        return fill(write, writers), after
+
     def _key_to_write(self, context: Context) -> int:
+        if len(self.live) >= LIVE_KEYS:  # there are no deletes to make room, so the oldest key is overwritten
+            return self.live[0].number
         if self.used > LIVE_KEYS and context.rng.fraction() < REWRITE_SHARE:
             return context.rng.below(self.used)
-        return self.used
+        return self.used  # a new key
 
     def _value(self, context: Context) -> int:
         if self.max_value_bytes > LARGE and context.rng.fraction() < LARGE_SHARE:
@@ -102,7 +117,8 @@ async def call(prefix: str, session: Any, invocation: Invocation, min_index: int
 
 def large_text(key: str, size: int) -> str:
     """Returns ASCII text of this size, which begins with the size and does not compress well."""
-    return f"{size}x{Random(f'{key} {size}').randbytes(size // 2).hex()}"[:size]
+    filler = Random(f"{key} {size}").randbytes(size // 2).hex()
+    return f"{size}x{filler}"[:size]
 
 
 def _recorded_value(key: str, value: Any) -> Any:

@@ -35,6 +35,7 @@ DUPLICATE_SHARE: Final = 0.2
 
 
 def updates(number: int, context: Context) -> Invocation:
+    """Returns the update with this sequence number, which adds that number or removes a random one up to it."""
     if context.rng.fraction() < REMOVE_SHARE:
         return Invocation(f="remove", value=context.rng.below(number + 1))
     return additions(number, context)
@@ -45,20 +46,22 @@ def additions(number: int, context: Context) -> Invocation:
 
 
 class RepeatedAdditions(msgspec.Struct, frozen=True):
-    """A generator of adds. It first repeats the elements in `repeats`, and then adds the new element `number`."""
+    """An immutable generator of adds: `next` returns an operation together with the generator's next state."""
 
     number: int = 0
+    """The next new element."""
     repeats: tuple[int, ...] = ()
+    """The elements to add again before any new one."""
 
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
         if self.repeats:
-            element, after = self.repeats[0], RepeatedAdditions(self.number, self.repeats[1:])
-        else:
-            repeats = (self.number,) if context.rng.fraction() < DUPLICATE_SHARE else ()
-            element, after = self.number, RepeatedAdditions(self.number + 1, repeats)
-        return gen.fill(additions(element, context), context), after
+            repeat = Invocation(f="add", value=self.repeats[0])
+            return gen.fill(repeat, context), RepeatedAdditions(self.number, self.repeats[1:])
+        add = Invocation(f="add", value=self.number)
+        repeats = (self.number,) if context.rng.fraction() < DUPLICATE_SHARE else ()
+        return gen.fill(add, context), RepeatedAdditions(self.number + 1, repeats)
 
     def update(self, context: Context, event: Event) -> Generator:
         if event.f == "add" and event.type is EventType.INFO and event.value not in self.repeats:
@@ -69,9 +72,10 @@ class RepeatedAdditions(msgspec.Struct, frozen=True):
 def operations(options: WorkloadOptions, processes: int) -> Source:
     if options.idempotent:
         return half_read(RepeatedAdditions(), options, processes)
-    # An eventually consistent set gets no removes, since one need not affect an add that its node has not seen.
-    update = additions if "set_remove" in options.omitted_operations or mode_of(options) == EVENTUAL else updates
-    return half_read(gen.numbered(update), options, processes)
+    # An eventually consistent set gets no removes, because a node may ignore the removal of an element it lacks.
+    if mode_of(options) == EVENTUAL or "set_remove" in options.omitted_operations:
+        return half_read(gen.numbered(additions), options, processes)
+    return half_read(gen.numbered(updates), options, processes)
 
 
 async def call(session: Sets, invocation: Invocation, min_index: int) -> Response:
@@ -100,12 +104,15 @@ def _deduplicate(event: Event) -> Event:
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
-    def tolerant(checker: Checker) -> Checker:
-        return WithoutDuplicates(checker) if options.at_least_once else checker
-
     if only_converges(options):
-        return (tolerant(ConvergentSet()),)
-    return (StrongReads(tolerant(ObjectLinearizability("set"))), StrongReads(tolerant(SetFull())))
+        return (_allowing_redelivery(ConvergentSet(), options),)
+    checkers = (ObjectLinearizability("set"), SetFull())
+    return tuple(StrongReads(_allowing_redelivery(checker, options)) for checker in checkers)
+
+
+def _allowing_redelivery(checker: Checker, options: WorkloadOptions) -> Checker:
+    """A system that applies each add at least once may list an element twice."""
+    return WithoutDuplicates(checker) if options.at_least_once else checker
 
 
 WORKLOAD: Final = KeyedWorkload(
