@@ -47,8 +47,8 @@ class CandidateSimulation(Simulation):
         except _Decided as decided:
             return decided.outcome
 
-    def _find(self, kind: str, rule: str, text: str, **details: Any) -> None:
-        super()._find(kind, rule, text, **details)
+    def _record_violation(self, kind: str, rule: str, text: str, **details: Any) -> None:
+        super()._record_violation(kind, rule, text, **details)
         wanted = self._violations.get(rule)
         if wanted and wanted.kind == kind and bool(wanted.pattern) == self._is_expected(kind, rule, text):
             self._after_event(self._stop)

@@ -11,7 +11,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import nullcontext, suppress
 from math import inf, isfinite
 from typing import Any, Final
 
@@ -40,6 +39,38 @@ MAX_SECONDS: Final = 1e6
 """About eleven days."""
 
 
+def roles(nodes: Sequence[str]) -> tuple[str, ...]:
+    """Returns the roles that a schedule may use instead of node names: "leader", "follower-1" and so on."""
+    return (LEADER, *(f"{FOLLOWER}{number}" for number in range(1, len(nodes))))
+
+
+def role_of(node: str, leader: str, nodes: Sequence[str], leaders: Sequence[str] = ()) -> str:
+    """Returns a node's role. Other nodes that claim to lead are numbered after all real followers."""
+    others = sorted((name for name in nodes if name != leader), key=lambda name: name in leaders)
+    return dict(zip([leader, *others], roles(nodes), strict=True))[node]
+
+
+def target_names(view: ClusterView) -> list[str]:
+    """Returns everything that may stand in a list of nodes. A tier stands for all its nodes."""
+    return list(dict.fromkeys([*view.nodes, *roles(view.replicas), *view.tiers]))
+
+
+def is_target(word: object, view: ClusterView) -> bool:
+    """Returns whether a word may stand in a list of nodes. Whether its group exists shows only during the run."""
+    if word in target_names(view):
+        return True
+    match = _RAFT_ROLE.fullmatch(word) if isinstance(word, str) else None
+    if match is None:
+        return False
+    raft_role, scope = match.groups()
+    return raft_role in roles(view.tiers.get(scope, view.replicas))
+
+
+def is_tier(name: str, view: ClusterView) -> bool:
+    """Returns whether the name in "leader@NAME" is that of a tier, and not that of a replication group."""
+    return name in view.tiers and name not in view.groups
+
+
 def node_set(details: Mapping[str, Any], name: str, view: ClusterView) -> tuple[str, ...]:
     """Parses a non-empty list of nodes, and returns it in the order of `view.nodes`."""
     listed = node_list(details.get(name), name, view)
@@ -60,61 +91,10 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
     if len(set(value)) < len(value):
         raise BadInput(f"{name!r} names a node twice")
     named = tuple(node for word in value for node in _resolve(word, view))
-    is_one_node_each = len(named) == len(value)  # a tier may overlap with the other entries
-    if is_one_node_each and len(set(named)) < len(named):
+    has_whole_tier = len(named) > len(value)  # that may overlap with the other entries
+    if len(set(named)) < len(named) and not has_whole_tier:
         raise NoTarget(f"{name!r} names the same node both by name and by role")
     return tuple(dict.fromkeys(named))
-
-
-def roles(nodes: Sequence[str]) -> tuple[str, ...]:
-    """Returns the roles that a schedule may use instead of node names: "leader", "follower-1" and so on."""
-    return (LEADER, *(f"{FOLLOWER}{number}" for number in range(1, len(nodes))))
-
-
-def target_names(view: ClusterView) -> list[str]:
-    """Returns everything that may stand in a list of nodes. A tier stands for all its nodes."""
-    return list(dict.fromkeys([*view.nodes, *roles(view.replicas), *view.tiers]))
-
-
-def is_target(word: object, view: ClusterView) -> bool:
-    """Returns whether a word may stand in a list of nodes. Whether its group exists shows only during the run."""
-    if word in target_names(view):
-        return True
-    match = _RAFT_ROLE.fullmatch(word) if isinstance(word, str) else None
-    if match is None:
-        return False
-    raft_role, scope = match.groups()
-    return raft_role in roles(view.tiers.get(scope, view.replicas))
-
-
-def named_groups(details: object) -> Iterator[str | None]:
-    """Yields the scope of each Raft role in a fault's details: "shard-1" for "leader@shard-1", None for "leader"."""
-    if isinstance(details, Mapping | list | tuple):
-        for part in details.values() if isinstance(details, Mapping) else details:
-            yield from named_groups(part)
-    elif isinstance(details, str) and (match := _RAFT_ROLE.fullmatch(details)):
-        _, scope = match.groups()
-        yield scope
-
-
-def is_tier(name: str, view: ClusterView) -> bool:
-    """Returns whether the name in "leader@NAME" is that of a tier, and not that of a replication group."""
-    return name in view.tiers and name not in view.groups
-
-
-def select_group(group: str, view: ClusterView) -> ClusterView:
-    """Returns the view of a group, which is given by its name or as "key:KEY". Raises NoTarget."""
-    if group in view.groups or not view.groups or not group.startswith(KEY):
-        return view.in_group(group)
-    if (key := group.removeprefix(KEY)) not in view.key_groups:
-        raise NoTarget(f"the group of the key {key!r} is unknown: the client's group_of(key) must return it")
-    return view.in_group(view.key_groups[key])
-
-
-def role_of(node: str, leader: str, nodes: Sequence[str], leaders: Sequence[str] = ()) -> str:
-    """Returns a node's role. Other nodes that claim to lead are numbered after all real followers."""
-    others = sorted((name for name in nodes if name != leader), key=lambda name: name in leaders)
-    return dict(zip([leader, *others], roles(nodes), strict=True))[node]
 
 
 def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:
@@ -147,6 +127,26 @@ def _nodes_with_role(raft_role: str, view: ClusterView) -> tuple[str, ...]:
     if not found:
         raise NoTarget(f"there is no {raft_role}" + (f" in the group {view.group}" if view.group else ""))
     return found
+
+
+def named_groups(details: object) -> Iterator[str | None]:
+    """Yields the scope of each Raft role in a fault's details: "shard-1" for "leader@shard-1", None for "leader"."""
+    if isinstance(details, Mapping | list | tuple):
+        for part in details.values() if isinstance(details, Mapping) else details:
+            yield from named_groups(part)
+    elif isinstance(details, str) and (match := _RAFT_ROLE.fullmatch(details)):
+        _, scope = match.groups()
+        yield scope
+
+
+def select_group(group: str, view: ClusterView) -> ClusterView:
+    """Returns the view of a group, which is given by its name or as "key:KEY". Raises NoTarget."""
+    is_key = group.startswith(KEY) and group not in view.groups
+    if not is_key or not view.groups:
+        return view.in_group(group)
+    if (key := group.removeprefix(KEY)) not in view.key_groups:
+        raise NoTarget(f"the group of the key {key!r} is unknown: the client's group_of(key) must return it")
+    return view.in_group(view.key_groups[key])
 
 
 def seconds(details: Mapping[str, Any], name: str) -> float:
@@ -195,8 +195,11 @@ def links(details: Mapping[str, Any], view: ClusterView) -> frozenset[Link]:
     for pair in value:
         # With several leaders, a schedule cannot number the followers, so it pairs "leader" with every node's name.
         # One such pair resolves to the same node twice, which is not an error.
-        with suppress(NoTarget) if may_have_several_leaders else nullcontext():
+        try:
             node_list(pair, "links", view)  # only validates the pair
+        except NoTarget:
+            if not may_have_several_leaders:
+                raise
     if any(len(pair) != 2 for pair in value):
         raise BadInput("each of the 'links' takes two different nodes, a sender and a receiver")
     found: frozenset[Link] = frozenset()

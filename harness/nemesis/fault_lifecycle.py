@@ -13,7 +13,7 @@ Each *poll* looks for a target. An *attempt* is an entry in the history: an inje
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import count
@@ -141,7 +141,7 @@ class FaultContext:
     met_traffic: set[str] = field(default_factory=set)
     """The kinds of fault that have affected the system's traffic."""
     stages: dict[str, int] = field(default_factory=dict)
-    """The stage (see `FaultKind`) of each random fault that has one and is still waiting for its target."""
+    """The stage of each waiting fault whose kind runs in stages: all upgrades, for example, precede all downgrades."""
     fired_points: list[str] = field(default_factory=list)
     """The crash points that triggers pass over, because one has fired there."""
 
@@ -162,11 +162,12 @@ class FaultLifecycle:
         self._command = command
         self._end_requested = context.world.future()
         self._injection: Injection | None = None
+        """Set for as long as the fault may be active."""
         self._variant = ""
         self._view = ClusterView(())
         """The view from which the latest attempt was planned."""
-        self._scopes = set(named_groups(command.exact))
-        """The scopes that the details name, as in "leader@shard-1". None stands for a Raft role without a scope."""
+        self._scopes = {scope for scope in named_groups(command.exact) if scope}
+        """The groups, tiers and keys that the details name, such as "shard-1" in "leader@shard-1"."""
         self._attempts = 0
         self._has_recorded_no_target = False
         self._given_up = Event(context.world)
@@ -259,6 +260,8 @@ class FaultLifecycle:
             async with self._context.world.timeout(LATE_FAULT_DURATION_S):
                 await self._given_up.wait()
 
+    # Injecting
+
     async def _inject_with_retries(self) -> None:
         """Retries until the fault takes effect, or time or attempts run out."""
         rng = self._context.world.random(f"nemesis-{self._command.fault}")
@@ -288,12 +291,7 @@ class FaultLifecycle:
 
     async def _try_to_inject(self, rng: Random) -> bool:
         """Returns True if the fault is now active, or might be."""
-        keys = [scope.removeprefix(KEY) for scope in self._scopes if scope and scope.startswith(KEY)]
-        if keys and self._context.locate is not None:
-            await self._context.locate(keys)
-        roles: set[str | None] = {name for name in (self._role, *self._scopes) if name}
-        if roles and self._context.find_leaders is not None:
-            await self._context.find_leaders(roles, self._context.get_view())
+        await self._look_up_targets()
         self._view = self._context.get_view()
         try:
             self._view = self._choose_group(self._view, rng)
@@ -309,14 +307,24 @@ class FaultLifecycle:
         self._has_recorded_no_target = False
         return await self._begin(injection, self._log_new_attempt(injection))
 
+    async def _look_up_targets(self) -> None:
+        """Finds what status polls do not show: the group of "leader@key:x", and the node of "leader@etcd"."""
+        keys = [scope.removeprefix(KEY) for scope in self._scopes if scope.startswith(KEY)]
+        if keys and self._context.locate is not None:
+            await self._context.locate(keys)
+        roles = self._scopes | {self._role} if self._role else self._scopes
+        if roles and self._context.find_leaders is not None:
+            await self._context.find_leaders(roles, self._context.get_view())
+
     def _choose_group(self, view: ClusterView, rng: Random) -> ClusterView:
         """Returns the view of the replication group that a bare "leader" or "follower-1" refers to.
 
         That is the one group that the fault names, or else a random one."""
-        named = [scope for scope in self._scopes if scope and not is_tier(scope, view)]
+        named = [scope for scope in self._scopes if not is_tier(scope, view)]
         if len(named) == 1:
             return select_group(named[0], view)
-        may_need_a_leader = self._command.exact is None or None in self._scopes
+        names_bare_role = None in named_groups(self._command.exact)
+        may_need_a_leader = self._command.exact is None or names_bare_role
         return choose_leader(view, rng) if may_need_a_leader else view
 
     def _plan(self, view: ClusterView, rng: Random) -> Injection:
@@ -355,26 +363,21 @@ class FaultLifecycle:
         if evidence.effective:
             self._context.effective.add(self._kind.name)
             entry.ok(evidence.details)
-            if self._note_traffic(evidence) == 0 and self._is_random:  # an uncounted fault is not idle
+            self._note_traffic(evidence)
+            if affected_traffic(evidence.details) == 0 and self._is_random:  # it is None if traffic was not counted
                 self._context.on_idle(self._command)
             return True
-        undone = await self._undo(injection)
+        undone = await self._end_repeatedly(injection)
+        if undone.effective:
+            self._injection = None
+        else:
+            self.heal_error = undone.reason
         entry.fail(f"no-effect: {evidence.reason}", {"begin": evidence.details, "undo": undone.details})
         return not undone.effective
 
-    def _note_traffic(self, evidence: Evidence) -> int | None:
-        """Updates `met_traffic`. Returns how much traffic the fault has affected, or None if that was not counted."""
-        if count := affected_traffic(evidence.details):
+    def _note_traffic(self, evidence: Evidence) -> None:
+        if affected_traffic(evidence.details):
             self._context.met_traffic.add(self._kind.name)
-        return count
-
-    async def _undo(self, injection: Injection) -> Evidence:
-        evidence = await self._end_repeatedly(injection)
-        if evidence.effective:
-            self._injection = None
-        else:
-            self.heal_error = evidence.reason
-        return evidence
 
     def _start_sustaining(self, injection: Injection) -> Task[None] | None:
         sustain = getattr(injection, "sustain", None)
@@ -387,6 +390,8 @@ class FaultLifecycle:
             await sustain(self.fault, self._context.capabilities, self._context.world, self._end_requested)
         except ControlError as error:
             self._log({"action": "sustain"}).info(f"control: {error}")
+
+    # Healing
 
     async def heal(self) -> None:
         """Heals the fault and records the outcome. A failure sets `heal_error`."""
@@ -443,14 +448,17 @@ class FaultLifecycle:
             if evidence.effective or not self._healing_postponed_by:
                 return evidence
 
+    # Recording in the history
+
     def _log_action(self, action: str, injection: Injection | None) -> LoggedAction:
         value: dict[str, Any] = {"action": action, "kind": self._kind.name, "variant": self._recorded_variant}
         # Only a variant that targets the leader or its followers is changed by `without_leader`.
         may_target_raft_role = self._variant == EXACT or without_leader(self._variant) != self._variant
         if self._view.group is not None and may_target_raft_role:
             value["group"] = self._view.group
-        described: Mapping[str, Any] = injection.describe() if injection is not None and action == "begin" else {}
-        value |= {"targets": list(injection.targets) if injection is not None else [], **described}
+        value["targets"] = [] if injection is None else list(injection.targets)
+        if injection is not None and action == "begin":
+            value.update(injection.describe())
         return self._log(value)
 
     def _log(self, value: dict[str, Any]) -> LoggedAction:

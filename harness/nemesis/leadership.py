@@ -43,65 +43,67 @@ class Leadership:
         self._system = system
         self._nodes = nodes
         self._statuses = statuses
-        self._undisturbed: deque[Mapping[str, Any]] = deque(maxlen=POLLS_KEPT_PER_NODE * len(nodes))
+        self._healthy_polls: deque[Mapping[str, Any]] = deque(maxlen=POLLS_KEPT_PER_NODE * len(nodes))
         """The last polls before the first fault."""
-        self._several: bool | None = None
-        """None until the first fault."""
-        self._roles: set[str] = set()
+        self._had_several_leaders: bool | None = None
+        """What those polls showed. It is None until the first fault."""
+        self._reported_roles: set[str] = set()
         self._memberships: dict[str, tuple[str, ...]] = {}
         """The groups that each node reported last. It stays a member while it is down."""
         self._elected: dict[str, list[str]] = {}
         """The nodes that have led each group, in the order of their latest election."""
-        self._claims: dict[str, set[str]] = {}
-        self._used_ns: dict[str, int] = {}
-        self._unrecorded: dict[str, str] = {}
+        self._groups_led_by: dict[str, set[str]] = {}
+        self._key_used_ns: dict[str, int] = {}
+        self._unrecorded_key_groups: dict[str, str] = {}
         self.key_groups: dict[str, str] = {}
         self._role_leaders: dict[str, str] = {}
+        """The leader of each tier that has no clients, such as a lock service."""
 
     def record(self, node: str, status: Status | None, line: dict[str, Any]) -> None:
         """Takes note of a poll, and adds the groups and the newly located keys to its line of status.jsonl."""
-        if self._unrecorded:
-            line["keys"], self._unrecorded = self._unrecorded, {}
-        if self._several is None:
-            self._undisturbed.append(line)
+        if self._unrecorded_key_groups:
+            line["keys"], self._unrecorded_key_groups = self._unrecorded_key_groups, {}
+        if self._had_several_leaders is None:
+            self._healthy_polls.append(line)
         if status is None or status.role == UNAVAILABLE:
             return
-        self._roles.add(status.role)
+        self._reported_roles.add(status.role)
         if status.groups is None:
             return
         line["groups"] = {name: _recorded(own) for name, own in status.groups.items()}
         self._memberships[node] = tuple(status.groups)
-        claims = {name for name, own in status.groups.items() if own.role == LEADER}
-        for name in claims - self._claims.get(node, set()):
-            self._elected[name] = [*(other for other in self._elected.get(name, ()) if other != node), node]
-        self._claims[node] = claims
+        led_groups = {name for name, own in status.groups.items() if own.role == LEADER}
+        for newly_led in led_groups - self._groups_led_by.get(node, set()):
+            earlier_leaders = [other for other in self._elected.get(newly_led, ()) if other != node]
+            self._elected[newly_led] = [*earlier_leaders, node]
+        self._groups_led_by[node] = led_groups
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
             if event.fault is not None:
                 self.expect_faults()
         elif self._memberships and event.type is EventType.INVOKE:
-            self._used_ns.update(dict.fromkeys(keys_of(event.f, event.key, event.value), event.time))
+            self._key_used_ns.update(dict.fromkeys(keys_of(event.f, event.key, event.value), event.time))
 
     def expect_faults(self) -> None:
         """Stops learning what is healthy from the polls."""
-        self._several = self.several_leaders
+        self._had_several_leaders = self.several_leaders
 
     @property
     def several_leaders(self) -> bool:
         """True if several nodes lead in the healthy state, although the system declares no groups."""
-        if self._several is not None:
-            return self._several
-        return not self._memberships and len(polled_groups(self._undisturbed, ())[""].usual_leaders) > 1
+        if self._had_several_leaders is not None:
+            return self._had_several_leaders
+        return not self._memberships and len(polled_groups(self._healthy_polls, ())[""].usual_leaders) > 1
 
     @property
     def leaderless(self) -> bool:
-        return READY in self._roles and LEADER not in self._roles
+        return READY in self._reported_roles and LEADER not in self._reported_roles
 
     @property
     def reports_roles(self) -> bool:
         """False if no node has said more than whether it is ready, so that the system may have no leader."""
-        return not self._roles <= {READY, SUPPORTING}
+        return not self._reported_roles <= {READY, SUPPORTING}
 
     def leaders(self) -> list[str]:
         """Returns the nodes that claim to lead, apart from those that a higher term has visibly deposed."""
@@ -120,20 +122,21 @@ class Leadership:
         return dict(sorted(groups.items()))
 
     def groups(self) -> dict[str, Group]:
-        horizon = max(self._used_ns.values(), default=0) - RECENT_USE_NS
-        used = {self.key_groups.get(key) for key, time_ns in self._used_ns.items() if time_ns >= horizon}
+        horizon = max(self._key_used_ns.values(), default=0) - RECENT_USE_NS
+        used = {self.key_groups.get(key) for key, time_ns in self._key_used_ns.items() if time_ns >= horizon}
         return {name: self._group(name, members, name in used) for name, members in self.group_statuses().items()}
 
     def _group(self, name: str, members: Mapping[str, Status | None], in_use: bool) -> Group:
         terms = {node: status.term for node, status in members.items() if status and status.role == LEADER}
         newest_first = [node for node in reversed(self._elected.get(name, ())) if node in members]
         leaders = sorted((node for node in newest_first if node in terms), key=lambda node: -terms[node])
-        deposed = next((node for node in newest_first if [node] != leaders[:1]), None)
+        current_leader = leaders[0] if leaders else None
+        deposed = next((node for node in newest_first if node != current_leader), None)
         return Group(tuple(members), tuple(leaders), deposed, in_use)
 
     def refine(self, view: ClusterView) -> ClusterView:
         """Adds all that is known here to a view that assumes one leader."""
-        if not self._roles:
+        if not self._reported_roles:
             return view
         return replace(
             view,
@@ -157,7 +160,7 @@ class Leadership:
                     self._role_leaders[role] = min(leaders, key=lambda name: name == previous)
 
     async def locate_used_keys(self) -> None:
-        await self.locate([key for key in self._used_ns if key not in self.key_groups])
+        await self.locate([key for key in self._key_used_ns if key not in self.key_groups])
 
     async def locate(self, keys: Iterable[str]) -> None:
         """Updates `key_groups` for these keys, asking the nodes in turn. A key that none can locate stays as it is."""
@@ -169,9 +172,9 @@ class Leadership:
             for node in tuple(nodes):
                 group = await self._system.group_of(self._world, node, key, timeout_s=LOOKUP_TIMEOUT_S)
                 if group is not None:
-                    self.key_groups[key] = self._unrecorded[key] = group
+                    self.key_groups[key] = self._unrecorded_key_groups[key] = group
                     break
-                nodes = [*(other for other in nodes if other is not node), node]
+                nodes = [*(other for other in nodes if other is not node), node]  # ask it last for the next key
 
 
 async def _succeeds(node: Node, command: str | Sequence[str]) -> bool:

@@ -160,7 +160,9 @@ class Simulation:
         self.cluster = SimulatedCluster(
             self._world, configs, oscillators=oscillators, observer=observer, implementation=self._implementation
         )
-        self.cluster.safety.notice = lambda found: self._find("promise", found.rule, found.text, **found.details)
+        self.cluster.safety.notice = lambda found: self._record_violation(
+            "promise", found.rule, found.text, **found.details
+        )
         self.cluster.safety.tolerate = self._tolerate
         if observer is not None:
             observer.attach(self.cluster)
@@ -206,20 +208,20 @@ class Simulation:
                 raise self.cluster.error from None
             assert self.cluster.safety.violation is not None
             rule, text, details = self.cluster.safety.violation
-            self._find("safety", rule, text, **details)
+            self._record_violation("safety", rule, text, **details)
             for machine in self.cluster.machines.values():
                 machine.write_final_trace()
         except RestartFailed as error:
-            self._find("liveness", "data-survives-a-restart", str(error))
+            self._record_violation("liveness", "data-survives-a-restart", str(error))
         except CannotRun as error:
-            self._find("liveness", "somebody-is-elected", str(error))
+            self._record_violation("liveness", "somebody-is-elected", str(error))
         except HealFailed as error:
-            self._find("liveness", "everything-heals", str(error))
+            self._record_violation("liveness", "everything-heals", str(error))
         except Exception as error:
             what = describe_node_error(error) if APPLICATION in self._implementation.features else None
             if what is None or isinstance(error, RaftstormError):
                 raise
-            self._find("safety", "nodes-keep-running", describe_violation("nodes-keep-running", what))
+            self._record_violation("safety", "nodes-keep-running", describe_violation("nodes-keep-running", what))
         finally:
             self._implementation.close()
         return self._collect()
@@ -230,7 +232,7 @@ class Simulation:
         monitor = Monitor(
             world, system, cluster.nodes, self._on_status, wall_base_ns=WALL_BASE_NS, topology=self._plan.topology
         )
-        liveness = LivenessMonitor(cluster, partial(self._find, "liveness"))
+        liveness = LivenessMonitor(cluster, partial(self._record_violation, "liveness"))
         cluster.start()
         monitor.start()
         liveness_task = world.spawn(liveness.run(), name="watch")
@@ -259,7 +261,7 @@ class Simulation:
         monitor.stop()
 
     async def _run_with_final_checks(self, coordinator: Coordinator) -> None:
-        report = partial(self._find, "quiescence")
+        report = partial(self._record_violation, "quiescence")
         checks = FinalChecks(self.cluster, report, self._blocking_findings, self._note)
 
         async def before_restart() -> bool:
@@ -282,7 +284,7 @@ class Simulation:
     def _check_caught_up(self, coordinator: Coordinator) -> None:
         if not coordinator.caught_up:
             what = "not every node has caught up with what is committed, long after all faults ended"
-            self._find("liveness", "everybody-catches-up", what)
+            self._record_violation("liveness", "everybody-catches-up", what)
 
     def _busy_nodes(self) -> frozenset[str]:
         assert self.coordinator is not None
@@ -300,10 +302,10 @@ class Simulation:
         await self._world.sleep(QUIET_PERIOD_S)
         if self._final_reads[EventType.INVOKE] and not self._final_reads[EventType.OK]:
             what = "no final read was answered, with all faults lifted and a leader elected"
-            self._find("liveness", "reads-are-answered", what)
+            self._record_violation("liveness", "reads-are-answered", what)
         if self._terms() != before:
             what = f"terms keep changing without any fault: {before}, then {self._terms()}"
-            self._find("liveness", "leaders-stay", what)
+            self._record_violation("liveness", "leaders-stay", what)
 
     def _terms(self) -> dict[str, int]:
         return {machine.name: machine.node.raft.term for machine in self.cluster.running if machine.node is not None}
@@ -330,7 +332,7 @@ class Simulation:
     def _note(self, text: str) -> None:
         self.recorder.record(process=NEMESIS, type=EventType.OK, f=NOTE, value={"text": text})
 
-    def _find(self, kind: str, rule: str, text: str, **details: Any) -> None:
+    def _record_violation(self, kind: str, rule: str, text: str, **details: Any) -> None:
         """Records that the invariant `rule` was violated."""
         if self.outcome.phases and self.outcome.phases[-1]["name"] == PROBING:
             text = f"during the final checks, {text}"  # the history lacks the faults and requests of those checks
@@ -344,7 +346,7 @@ class Simulation:
         if not self._is_expected("safety", hazard.rule, hazard.text):
             return False
         if all(finding.rule != hazard.rule for finding in self.outcome.findings):
-            self._find("safety", hazard.rule, hazard.text, **hazard.details)
+            self._record_violation("safety", hazard.rule, hazard.text, **hazard.details)
         return True
 
     def _is_expected(self, kind: str, rule: str, text: str) -> bool:

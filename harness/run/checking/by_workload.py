@@ -191,7 +191,7 @@ def _check_read_modes(workload: Workload, history: History, budget: Budgets, opt
     """Checks one workload. If its read modes have different checkers, each mode is checked on its own."""
     operations = [operation for operation in history.operations if workload.owns(operation)]
     modes = _read_modes(workload, operations)
-    main_modes = _read_modes(workload, _without_final_reads(operations))
+    main_modes = _read_modes(workload, _without_final_reads(operations))  # a run's final reads may use another mode
     checkers = [workload.checkers(replace(options, read_mode=mode)) for mode in modes]
     modes_share_checkers = all(of_mode == checkers[0] for of_mode in checkers)
     if len(main_modes) == 1 or modes_share_checkers:
@@ -206,7 +206,7 @@ def _check_read_modes(workload: Workload, history: History, budget: Budgets, opt
 
 
 def _without_final_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Leaves out a run's final reads, which may have another mode than the rest, unless it has no other reads."""
+    """Leaves out a run's final reads, unless it has no other reads."""
     updates = [op.invoked for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
     last_update = max(updates, default=-1)
 

@@ -1,14 +1,13 @@
 """Checks that accepted work and replicas advance, and decides which final reads came too early to count.
 
 Some systems accept a request and do its work later. A `Backlog` follows the history, and records each `Pause` in which
-such work was waiting, no fault was active, and no read showed an advance. A pause that outlasts the system's limit is
-an anomaly. `ReplicaLag` does the same for a replica that stays behind its leader.
+such work was waiting, no fault was active, and no read showed an advance. A pause means one of three things:
 
-A final read shows a wrong state only if waiting could not have changed it. While work has stalled or is still being
-done, or when a run was cut short, the final reads are premature, and `settled_recording` hides them from the other
-checkers.
+    it is shorter than the system's limit              the work may yet be done, so final reads in it are premature
+    it is longer, and nothing completes (`is_stall`)   work has stalled, which is the anomaly that is reported here
+    it is longer, but later requests have completed    the waiting ones are lost, which the workload's checker reports
 
-A pause is a *stall* unless some later request has completed. In that case the waiting ones are more likely lost.
+`ReplicaLag` likewise finds a replica that stays behind its leader.
 """
 
 from __future__ import annotations
@@ -59,11 +58,12 @@ class ProgressCheck:
     def __post_init__(self) -> None:
         assert self.run.recovery is not None
         _, self._main_end_ns = self.run.main
-        self._recovery = self.run.recovery
-        # `recovery.limit_s` is the limit for replicas. A run of release 0.7 has no `recovery.work_limit_s`.
-        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._recovery.work_limit_s or NOTABLE_PAUSE_S))
-        self._final_reads = [*self._follow_work()]
-        self._work_limit_s = self._recovery.work_limit_s or self._limit_of_release_07_s()
+        self._replica_limit_s = self.run.recovery.limit_s
+        self._stored_work_limit_s = self.run.recovery.work_limit_s
+        """None for a system without background work, and for every run of release 0.7."""
+        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._stored_work_limit_s or NOTABLE_PAUSE_S))
+        self._final_reads = [*self._feed_backlog()]
+        self._work_limit_s = self._stored_work_limit_s or self._limit_of_release_07_s()
 
     def settled_recording(self) -> Recording:
         """Returns the recording without premature final reads, except that those of sets become ordinary reads."""
@@ -97,11 +97,11 @@ class ProgressCheck:
             result.verdict, result.anomalies = Verdict.INVALID, anomalies
         return result
 
-    def _follow_work(self) -> Iterator[FinalReads]:
+    def _feed_backlog(self) -> Iterator[FinalReads]:
         """Feeds the history to the backlog, and yields its state at the end of each series of final reads."""
         history = self.recording.history
         has_eventual_reads = any(each.final or each.read == "eventual" for each in history.events)
-        if self._recovery.work_limit_s is None and not has_eventual_reads:
+        if self._stored_work_limit_s is None and not has_eventual_reads:
             return
         restart_index = next(
             (event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events)
@@ -127,10 +127,10 @@ class ProgressCheck:
             times = [event.time for event in reads.events if event.final]
             if times and reads.is_done and reads.pause is not None:
                 return max(1, (times[-1] - times[0]) // NS)
-        return self._recovery.limit_s
+        return self._replica_limit_s
 
-    def _has_expired(self, pause: Pause) -> bool:
-        is_of_release_07 = self._recovery.work_limit_s is None
+    def _exceeds_limit(self, pause: Pause) -> bool:
+        is_of_release_07 = self._stored_work_limit_s is None
         if is_of_release_07 and any(reads.is_done and reads.pause == pause for reads in self._final_reads):
             # That release timed its limit from the first final read, so the pause itself may be shorter.
             return pause.length_s >= self._work_limit_s / 2
@@ -140,23 +140,24 @@ class ProgressCheck:
         """Returns True if waiting could not have changed these reads: no work was left, or what was left is lost."""
         if reads.pause is None:
             return reads.is_done
-        return self._has_expired(reads.pause) and not reads.pause.is_stall
+        return self._exceeds_limit(reads.pause) and not reads.pause.is_stall
 
     def _stalled_work(self) -> Iterator[Anomaly]:
         """Yields the first pause that outlasted the limit. Lost requests are left to the checker of their set."""
-        pauses = [*self._backlog.pauses, *(reads.pause for reads in self._final_reads if reads.pause)]
+        ongoing = [reads.pause for reads in self._final_reads if reads.pause]
+        too_long = [pause for pause in (*self._backlog.pauses, *ongoing) if self._exceeds_limit(pause)]
         nothing_was_lost = not self._backlog.waiting()  # then a pause that looked like a loss was a stall after all
-        expired = [pause for pause in pauses if self._has_expired(pause) and (pause.is_stall or nothing_was_lost)]
-        if not expired:
+        stalls = [pause for pause in too_long if pause.is_stall or nothing_was_lost]
+        if not stalls:
             return
-        first = min(expired, key=lambda pause: pause.since_ns)
+        first = min(stalls, key=lambda pause: pause.since_ns)
         text = f"{describe_pause(first, self.evidence)} (the limit is {self._work_limit_s:g} s)"
         if resumption := self._resumption(first):
             text += f". {resumption}, and nothing was lost" if nothing_was_lost else f". {resumption}"
         yield _anomaly(first, text)
 
     def _stalled_replicas(self) -> Iterator[Anomaly]:
-        polls, lag = self.recording.statuses, ReplicaLag(self._recovery.limit_s)
+        polls, lag = self.recording.statuses, ReplicaLag(self._replica_limit_s)
         if any("groups" in poll for poll in polls):  # a node of a sharded system has no single log position
             return
         events = deque(self.recording.history.nemesis)
@@ -165,7 +166,7 @@ class ProgressCheck:
                 lag.observe(events.popleft())
             lag.observe_poll(poll["node"], poll["time"], poll.get("role"), poll.get("applied") or 0)
         for pause in lag.stalls.values():
-            yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._recovery.limit_s:g} s)")
+            yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._replica_limit_s:g} s)")
 
     def _excuse(self, has_crashed: bool) -> str | None:
         """Returns why a stall proves nothing about the system's progress, if there is such a reason."""

@@ -7,7 +7,6 @@ availability.
 
 from __future__ import annotations
 
-import math
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -34,7 +33,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
-from raftstorm.harness.run.checking.accident import infer_accident
+from raftstorm.harness.run.checking.accident import Accident, infer_accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
 from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, with_recorded_system
@@ -119,41 +118,66 @@ def check_run(
 
 def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Result]:
     """Returns the results of all checks, in the order in which they are reported."""
-    folder, metadata, recording = stored.folder, stored.metadata, stored.recording
-    assertions, trusted_until_ns = folder.assertions(), math.inf
+    metadata = stored.metadata
     # After an accident, such as the death of a helper process, the system is no longer to blame for what happens.
     accident = metadata.accident or infer_accident(metadata.trouble or "", metadata.exits or ())
-    if accident:
-        recording = accident.evidence_before(recording)
-        trusted_until_ns = accident.intact_until - 1
-        assertions = [output for output in assertions if output.node != accident.disk_of]
-    simulation = None if metadata.simulation is None else msgspec.to_builtins(metadata.simulation)
-    outline = metadata.outline(stored.experiment) if simulation is None else None
-    progress = None  # only a run on real nodes has an outline here, and so gets the checks of recovery and progress
-    if outline is not None and outline.recovery is not None:
-        progress = ProgressCheck(recording, outline, _evidence(stored), parse_options(stored.run).param)
-
-    # The checkers must not see final reads that came while accepted work was still being done.
-    settled = recording if progress is None else progress.settled_recording()
-    results = run_checkers(stored.experiment, settled, simulation, time_limit_s, jobs)
-    if metadata.states is not None:
-        results.append(compare_states(metadata.states))
-    if assertions:
-        results.append(check_assertions(assertions, recording.history.nemesis))
+    trusted = accident.evidence_before(stored.recording) if accident else stored.recording
     backend = recorded_backend(stored.run)
-    missing_files = check_completeness(folder, metadata, backend, stored.recording, stored.damage)
-    if metadata.exits is not None:
-        if missing_files is not None:  # past the end of a truncated history, a kill looks like a crash
-            trusted_until_ns = recording.history.events[-1].time if recording.history.events else 0
-        exits = [each for each in metadata.exits if each.time <= trusted_until_ns]
-        results.insert(0, check_exits(exits, recording.history.nemesis, recording.logs))
-    if outline is not None:
-        results = _with_recovery(results, recording, outline, progress, stored.experiment.longest_recovery)
+    missing_files = check_completeness(stored.folder, metadata, backend, stored.recording, stored.damage)
+    progress = _progress_check(stored, trusted)
+    without_premature_reads = progress.settled_recording() if progress else trusted
+
+    simulation = msgspec.to_builtins(metadata.simulation)
+    results = [
+        *_check_server_exits(metadata, trusted, accident, is_truncated=missing_files is not None),
+        *run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs),
+        *_check_states_and_assertions(stored, trusted, accident),
+    ]
+    if outline := _outline_of_real_run(stored):
+        results = _with_recovery(results, trusted, outline, progress, stored.experiment.longest_recovery)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return results if missing_files is None else [*results, missing_files]
+
+
+def _outline_of_real_run(stored: _StoredRun) -> RunOutline | None:
+    """Returns None for a simulated run, because the simulator checks recovery and progress itself."""
+    return stored.metadata.outline(stored.experiment) if stored.metadata.simulation is None else None
+
+
+def _progress_check(stored: _StoredRun, recording: Recording) -> ProgressCheck | None:
+    outline = _outline_of_real_run(stored)
+    if outline is None or outline.recovery is None:
+        return None
+    return ProgressCheck(recording, outline, _evidence(stored), parse_options(stored.run).param)
+
+
+def _check_server_exits(
+    metadata: RunMetadata, recording: Recording, accident: Accident | None, *, is_truncated: bool
+) -> Iterator[Result]:
+    exits, history = metadata.exits, recording.history
+    if exits is None:
+        return
+    if is_truncated:  # past the end of the history, a kill looks like a crash
+        end_ns = history.events[-1].time if history.events else 0
+        exits = [each for each in exits if each.time <= end_ns]
+    elif accident:
+        exits = [each for each in exits if each.time < accident.intact_until]
+    yield check_exits(exits, history.nemesis, recording.logs)
+
+
+def _check_states_and_assertions(
+    stored: _StoredRun, recording: Recording, accident: Accident | None
+) -> Iterator[Result]:
+    if stored.metadata.states is not None:
+        yield compare_states(stored.metadata.states)
+    assertions = stored.folder.assertions()
+    if accident:
+        assertions = [output for output in assertions if output.node != accident.disk_of]
+    if assertions:
+        yield check_assertions(assertions, recording.history.nemesis)
 
 
 def _with_recovery(
@@ -270,6 +294,9 @@ def incomplete_run_results(harness_error: str | None, interrupted: Interrupted |
     return [Result(checker="run", verdict=Verdict.UNKNOWN, reason=reason)] if reason else []
 
 
+# The options of a stored run
+
+
 def stored_experiment(
     run: Mapping[str, Any], system: str | None = None, plugin: Sequence[str] = (), checkers: Sequence[str] = ()
 ) -> Experiment:
@@ -313,6 +340,9 @@ def with_node_command(experiment: Experiment, node_command: str | None) -> Exper
     if experiment.node_command is None and node_command is not None:
         raise BadInput("--node-command does not apply: this run simulated the bundled node.")
     return msgspec.structs.replace(experiment, node_command=node_command or experiment.node_command)
+
+
+# Running the checkers on a recording
 
 
 def run_checkers(

@@ -187,13 +187,15 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
     swarm = experiment.swarm
     if swarm is None:
         swarm = backend.simulated and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
-    faults = resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm) if script is None else script.kinds
-    random_faults = script is None and list(experiment.nemesis) != [NONE]
-    if experiment.upgrade_to is not None and random_faults and UPGRADE.name not in kind_names(faults):
-        faults = (*faults, UPGRADE.name)
-    check_faults(kind_names(faults), experiment, backend, limitations)
+
     if script is None:
+        faults = _with_upgrade(resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm), experiment)
+        check_faults(kind_names(faults), experiment, backend, limitations)
         check_focus(experiment, kind_names(faults))
+    else:
+        faults = script.kinds
+        check_faults(faults, experiment, backend, limitations)
+
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
     check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
     if backend.provides_servers:
@@ -201,6 +203,13 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
     server = None if experiment.server is None else read_program(experiment.server)
     upgrade = None if experiment.upgrade_to is None else read_program(experiment.upgrade_to)
     return replace(plan, server=server, upgrade=upgrade)
+
+
+def _with_upgrade(faults: tuple[str, ...], experiment: Experiment) -> tuple[str, ...]:
+    """--upgrade-to implies upgrade faults, except with `--nemesis none`."""
+    if experiment.upgrade_to is None or list(experiment.nemesis) == [NONE] or UPGRADE.name in kind_names(faults):
+        return faults
+    return (*faults, UPGRADE.name)
 
 
 def read_schedule(experiment: Experiment, topology: Topology | None = None) -> Script | None:

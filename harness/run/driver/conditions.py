@@ -88,35 +88,93 @@ class _Stalls:
         return 1 - self._stalled_ns / max(1, now_ns - self._began_ns)
 
 
-def _in_group(claims: Claims, fault: Mapping[str, Any]) -> Claims:
-    """Returns the claims to lead the replication group that a fault is about, or all if it names none."""
-    if "group" not in fault:
-        return claims
-    return {(group, node) for group, node in claims if group == fault["group"]}
+class _Failover:
+    """The change of leader that a fault should cause. `fault` has its recorded details."""
+
+    def __init__(self, fault: Mapping[str, Any], leaders_before: Claims) -> None:
+        self._group = fault.get("group")
+        self._before = self._in_group(leaders_before)
+        self.deposed = {node for _, node in self._before}.intersection(fault.get("targets", ()))
+        # A partition targets the nodes on all of its sides. Its largest side, or the last such, keeps its leaders.
+        sides = fault.get("groups", ())
+        if len(self.deposed) > 1 and len(sides) > 1:
+            self.deposed.difference_update(max(reversed(sides), key=len))
+
+    def _in_group(self, claims: Claims) -> Claims:
+        """Keeps the claims to lead the fault's replication group, if it names one."""
+        return {(group, node) for group, node in claims if self._group in (None, group)}
+
+    def is_complete(self, leaders: Claims) -> bool:
+        now = self._in_group(leaders)
+        has_new_leader = bool(now - self._before)
+        if has_new_leader or not self._before:
+            return True
+        # If a group had two leaders, the one that the fault spared counts as new.
+        vacated = {group for group, node in self._before if node in self.deposed}
+        return any(group in vacated and node not in self.deposed for group, node in now)
 
 
-def _taken_away(leaders: set[str], fault: Mapping[str, Any]) -> set[str]:
-    """Returns the leaders that a fault takes away. The targets of a partition are the nodes on all of its sides."""
-    hit = leaders.intersection(fault.get("targets", ()))
-    sides = fault.get("groups", ())  # those of a partition, and not replication groups
-    if len(hit) > 1 and len(sides) > 1:
-        largest_side = max(reversed(sides), key=len)  # of equally large sides, the last counts as the one that stays
-        return hit.difference(largest_side)
-    return hit
+class _FaultTracker:
+    """Follows each fault, by its id, through the commands that were sent and the events with which the nemesis reacts.
 
+    A trigger is a fault with steps. Each step that fires injects a fault of its own, which ends by itself."""
 
-def _has_successor(before: Claims, now: Claims, deposed: set[str]) -> bool:
-    """Returns whether a new leader has appeared. If a group had two, the one that the fault spared counts as new."""
-    vacated = {group for group, node in before if node in deposed}
-    return bool(now - before) or any(group in vacated and node not in deposed for group, node in now)
+    def __init__(self) -> None:
+        self._requested: set[str] = set()
+        """From the Begin command until the End command."""
+        self._due_to_end: set[str] = set()
+        self._injecting: dict[str, float] = {}
+        """During each attempt to inject it. The value is when the schedule stops waiting for that attempt."""
+        self.active: dict[str, Mapping[str, Any]] = {}
+        """From a successful attempt until it is healed. The value has its recorded details."""
+        self.unfired_steps: dict[str, int] = {}
+        """Of each trigger."""
+
+    def on_command(self, command: Command) -> None:
+        if isinstance(command, Begin):
+            self._requested.add(command.fault)
+            if command.exact and STEPS in command.exact:
+                self.unfired_steps[command.fault] = len(command.exact[STEPS])
+        elif isinstance(command, End):
+            self._requested.discard(command.fault)
+            self._due_to_end.add(command.fault)
+
+    def on_event(self, fault: str, event: Event) -> None:
+        action, trigger = event.value.get("action"), event.value.get(TRIGGERED_BY)
+        is_completion = event.type is not EventType.INVOKE
+        if action == "begin" and not is_completion:
+            self._injecting[fault] = (event.time + OVERLAP_WAIT_S * NS) if self.active else inf
+            if trigger in self.unfired_steps:
+                self.unfired_steps[trigger] -= 1
+        elif action == "begin":
+            self._injecting.pop(fault, None)
+            if event.type is not EventType.FAIL:
+                self.active[fault] = event.value
+            if trigger is not None:
+                self._due_to_end.add(fault)
+        elif action == "end" and is_completion:
+            self.active.pop(fault, None)
+
+    def is_injecting_or_active(self, fault: str) -> bool:
+        return fault in self._injecting or fault in self.active
+
+    def is_attempt_awaited(self, fault: str, now_ns: int) -> bool:
+        return now_ns < self._injecting.get(fault, 0)
+
+    def is_any_changing(self, now_ns: int) -> bool:
+        """Returns True while a fault is being injected or healed."""
+        is_healing = any(fault in self._due_to_end for fault in self.active)
+        return is_healing or any(self.is_attempt_awaited(fault, now_ns) for fault in self._injecting)
+
+    def is_any_staying_active(self) -> bool:
+        return any(fault not in self._due_to_end for fault in self.active)
+
+    def are_all_over_or_ending(self) -> bool:
+        return not (self._requested or self._injecting or self.is_any_staying_active())
 
 
 class ConditionalSchedule:
     """Passes a schedule's commands to `put`. It must `observe` the history.
-
-    A fault is `_asked_to_begin` from its Begin command until its End command, and `_due_to_end` from then on. What the
-    nemesis has made of them comes from the history: a fault is `_injecting` during each attempt, and `_active` from a
-    successful one until it has been healed.
 
     `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
 
@@ -138,16 +196,7 @@ class ConditionalSchedule:
         self._stalls = _Stalls(world.now())
         self._writes_sent_ns: dict[int | str, int] = {}
         """For each process that is waiting for a write, when it sent that."""
-        self._injecting: dict[str, float] = {}
-        """The faults that are being injected, each with the time at which the schedule stops waiting for that."""
-        self._active: dict[str, Mapping[str, Any]] = {}
-        """The recorded details of each active fault."""
-        self._unfired_steps: dict[str, int] = {}
-        """For each trigger, the number of its steps that have not fired."""
-        self._asked_to_begin: set[str] = set()
-        """The faults that were asked to begin, but not yet to end."""
-        self._due_to_end: set[str] = set()
-        """The faults that were asked to end, and the actions of triggers, which end by themselves."""
+        self._faults = _FaultTracker()
         self._leaders_before: dict[str, Claims] = {}
         """Who led when each fault was asked to begin."""
         self._members: list[str] = []
@@ -163,7 +212,7 @@ class ConditionalSchedule:
             await self._world.sleep(scheduled.at_s - clock_s)
             clock_s = scheduled.at_s
             command, condition = scheduled.command, scheduled.condition
-            if isinstance(command, Load) and self._has_background_work and not await self._has_recovered():
+            if isinstance(command, Load) and self._has_background_work and not await self._wait_for_recovery():
                 return
             if condition is None:
                 self._send(command)
@@ -173,49 +222,41 @@ class ConditionalSchedule:
                 await self._begin(command)
             elif isinstance(command, End):
                 await self._end(command, condition)
-        if not await self._has_recovered():
+        if not await self._wait_for_recovery():
             return
         await self._wait_for(SERVING)
         await self._world.sleep(FINAL_LOAD_S)
         await self._wait_until(lambda: not is_too_short(), MAX_EXTRA_LOAD_S)
 
     def _send(self, command: Command) -> None:
-        if isinstance(command, End):
-            self._due_to_end.add(command.fault)
-            self._asked_to_begin.discard(command.fault)
-        elif isinstance(command, Begin):
-            self._asked_to_begin.add(command.fault)
-            if command.exact and STEPS in command.exact:
-                self._unfired_steps[command.fault] = len(command.exact[STEPS])
+        self._faults.on_command(command)
         self._put(command)
 
     async def _wait_to_begin(self, condition: Condition) -> bool:
         """Waits for a fault's condition. Returns False if a node is stuck, and the schedule should end.
 
         If the schedule went on, its next failover or restart would often cure that node, and hide the bug."""
-        if condition.all_nodes and condition.timeout_s is None and not await self._has_recovered():
-            return False  # the condition itself would wait for that node forever
-        holds = await self._wait_for(condition)
-        is_outage = not holds and condition.writes > 0 and not self._has_lasting_fault()
-        if (condition.all_nodes or is_outage) and not await self._has_recovered():
+        could_wait_forever = condition.all_nodes and condition.timeout_s is None
+        if could_wait_forever and not await self._wait_for_recovery():
             return False
-        if is_outage:
-            await self._wait_for(SERVING)  # one more fault would only prolong the outage
+        timed_out = not await self._wait_for(condition)
+        if timed_out and condition.writes > 0 and not self._faults.is_any_staying_active():
+            # The cluster serves no writes although no fault is active. One more fault would only prolong the outage.
+            return await self._wait_for_recovery() and await self._wait_for(SERVING)
+        if condition.all_nodes:
+            return await self._wait_for_recovery()
         return True
 
-    async def _has_recovered(self) -> bool:
-        """Waits for the nodes that do not serve, and returns False if one stays so.
-
-        While a fault is still active or may yet be triggered, it returns True at once."""
-        has_faults = self._asked_to_begin or self._injecting or self._has_lasting_fault()
-        if self._recovers is None or has_faults:
+    async def _wait_for_recovery(self) -> bool:
+        """Waits for the nodes that do not serve, unless a fault excuses them. Returns False if one is stuck."""
+        if self._recovers is None or not self._faults.are_all_over_or_ending():
             return True
         await self._wait_until_settled()
         return await self._recovers()
 
     async def _begin(self, command: Begin) -> None:
         self._send(command)
-        if command.fault in self._unfired_steps:  # a trigger takes effect later, if at all
+        if command.fault in self._faults.unfired_steps:  # a trigger takes effect later, if at all
             return
         self._leaders_before[command.fault] = self._leaders()
         await self._wait_until_injected(command.fault)
@@ -223,40 +264,35 @@ class ConditionalSchedule:
 
     async def _wait_until_injected(self, fault: str) -> None:
         """Follows the nemesis's attempts at a fault, until one has succeeded or no further one begins."""
-
-        def is_injecting_or_active() -> bool:
-            return fault in self._injecting or fault in self._active
-
-        while await self._wait_until(is_injecting_or_active, RETRY_WAIT_S):
-            await self._wait_until(lambda: not self._is_awaited(fault))
-            if is_injecting_or_active():  # after a failed attempt it is neither, and the loop waits for a retry
+        while await self._wait_until(lambda: self._faults.is_injecting_or_active(fault), RETRY_WAIT_S):
+            await self._wait_until(lambda: not self._faults.is_attempt_awaited(fault, self._world.now()))
+            if self._faults.is_injecting_or_active(fault):  # otherwise the attempt has failed, and may be retried
                 return
 
     async def _end(self, command: End, condition: Condition) -> None:
-        # `_begin` has waited for every fault in `_leaders_before`, so one that is not active could not be injected.
-        injection_failed = command.fault in self._leaders_before and command.fault not in self._active
+        fault = command.fault
+        was_awaited = fault in self._leaders_before
+        injection_failed = was_awaited and fault not in self._faults.active
         if condition.fired:
-            while await self._wait_for_step(command.fault, condition.timeout_s):
+            while await self._wait_for_step(fault, condition.timeout_s):
                 pass
         if not injection_failed:
-            await self._wait_for(condition, command.fault)
+            await self._wait_for(condition, ended_fault=fault)
         self._send(command)
 
     async def _wait_for_step(self, trigger: str, timeout_s: float | None) -> bool:
         """Waits for the actions so far to end, and returns whether another step of the trigger then fires in time."""
         await self._wait_until_settled()
-        unfired = self._unfired_steps[trigger]
-        return unfired > 0 and await self._wait_until(lambda: self._unfired_steps[trigger] < unfired, timeout_s)
+        unfired = self._faults.unfired_steps[trigger]
+        return unfired > 0 and await self._wait_until(lambda: self._faults.unfired_steps[trigger] < unfired, timeout_s)
 
     async def _wait_until_settled(self) -> None:
         """Waits until no fault is being injected or healed."""
         await self._wait_for(Condition())
 
-    async def _wait_for(self, condition: Condition, fault: str = "") -> bool:
-        """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout.
-
-        `fault` is the fault that the condition ends, if any. A new leader is one that did not lead when that began."""
-        return await self._wait_until(lambda: self._holds(condition, fault), condition.timeout_s)
+    async def _wait_for(self, condition: Condition, ended_fault: str | None = None) -> bool:
+        """Waits until no fault is being injected or healed and the condition holds. Returns False on a timeout."""
+        return await self._wait_until(lambda: self._holds(condition, ended_fault), condition.timeout_s)
 
     async def _wait_until(self, is_true: Callable[[], bool], timeout_s: float | None = None) -> bool:
         deadline_ns = inf if timeout_s is None else self._world.now() + timeout_s * NS
@@ -266,33 +302,24 @@ class ConditionalSchedule:
             await self._world.sleep(POLL_INTERVAL_S)
         return True
 
-    def _is_awaited(self, fault: str) -> bool:
-        """Returns whether a fault is being injected, and the schedule has not yet given up waiting for that."""
-        return self._world.now() < self._injecting.get(fault, 0)
-
-    def _has_lasting_fault(self) -> bool:
-        return any(fault not in self._due_to_end for fault in self._active)
-
-    def _is_healing(self) -> bool:
-        return any(fault in self._due_to_end for fault in self._active)
-
-    def _holds(self, condition: Condition, fault: str) -> bool:
-        if any(map(self._is_awaited, self._injecting)) or self._is_healing():
+    def _holds(self, condition: Condition, ended_fault: str | None) -> bool:
+        now_ns = self._world.now()
+        if self._faults.is_any_changing(now_ns) or self._stalls.served_share(now_ns) < condition.served_share:
             return False
-        if self._stalls.served_share(self._world.now()) < condition.served_share:
+
+        failover = None
+        if condition.new_leader and ended_fault in self._leaders_before:
+            failover = _Failover(self._faults.active.get(ended_fault, {}), self._leaders_before[ended_fault])
+        # A system that replicates asynchronously acknowledges writes on a leader that is cut off. Those do not count.
+        deposed = failover.deposed if failover else set()
+        if sum(count for node, count in self._since_change.writes.items() if node not in deposed) < condition.writes:
             return False
-        details = self._active.get(fault, {})
-        old_leaders = _in_group(self._leaders_before.get(fault, set()), details) if condition.new_leader else set()
-        deposed = _taken_away({node for _, node in old_leaders}, details)
-        # A system that replicates asynchronously acknowledges writes on a leader that is cut off.
-        writes = sum(count for node, count in self._since_change.writes.items() if node not in deposed)
-        if writes < condition.writes:
+
+        awaits_leader = failover is not None and not failover.is_complete(self._leaders())
+        if awaits_leader or (condition.all_nodes and not self._all_nodes_caught_up()):
+            self._monitor.poll_faster(2 * FAST_INTERVAL_S)  # only a status is missing now
             return False
-        has_failed_over = not old_leaders or _has_successor(old_leaders, _in_group(self._leaders(), details), deposed)
-        if has_failed_over and (not condition.all_nodes or self._all_nodes_caught_up()):
-            return True
-        self._monitor.poll_faster(2 * FAST_INTERVAL_S)  # only a status is missing now
-        return False
+        return True
 
     def _leaders(self) -> Claims:
         groups = self._monitor.leadership.group_statuses() or {"": self._monitor.view()}  # or one unnamed group
@@ -344,21 +371,7 @@ class ConditionalSchedule:
             self._since_change.writes[event.served_by or event.node] += 1
 
     def _observe_fault(self, fault: str, event: Event) -> None:
-        action = event.value.get("action")
-        if event.type is EventType.INVOKE:
-            if action == "begin":
-                self._injecting[fault] = (event.time + OVERLAP_WAIT_S * NS) if self._active else inf
-                if event.value.get(TRIGGERED_BY) in self._unfired_steps:
-                    self._unfired_steps[event.value[TRIGGERED_BY]] -= 1
-            return
-        if action == "begin":
-            self._injecting.pop(fault, None)
-            if event.type is not EventType.FAIL:
-                self._active[fault] = event.value
-            if TRIGGERED_BY in event.value:
-                self._due_to_end.add(fault)
-        elif action == "end":
-            self._active.pop(fault, None)
-        if event.effects:
+        self._faults.on_event(fault, event)
+        if event.type is not EventType.INVOKE and event.effects:
             commits = [status.commit for status in self._monitor.view().values() if status is not None]
             self._since_change = _SinceLastChange(event.time, max(commits, default=0))

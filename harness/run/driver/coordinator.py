@@ -154,8 +154,7 @@ class Coordinator:
         self._monitor = monitor
         self._recorder = recorder
         self._phase = phase
-        self._main_ns: tuple[int, int] | None = None
-        """The start and the scheduled end of the main phase."""
+        self._main_began_ns: int | None = None
         self.interrupted: Interrupted | None = None
         self.caught_up = True
         """False if some node had not applied all committed entries before the final reads."""
@@ -226,7 +225,7 @@ class Coordinator:
             self._monitor,
             put=self._put_manual,
             give_up=self._nemesis.give_up,
-            finish=self._finish,
+            finish=self._end_steered_run,
             load=self._experiment.rate or None,
             drawn=bool(self._plan.kinds),
             topology=self._plan.topology,
@@ -241,23 +240,23 @@ class Coordinator:
         if event.process == NEMESIS and event.f == LOAD:
             self.interpreter.observe(event)
 
-    def _finish(self) -> None:
+    def _end_steered_run(self) -> None:
         if self.stopped_after_s is None:
-            now = self._world.now()
-            began, _ = self._main_ns or (now, now)  # drift verification may still be running
-            self.stopped_after_s = round((now - began) / 1e9, 3)
+            self.stopped_after_s = round(self._main_elapsed_ns() / 1e9, 3)
             self.interpreter.stop()
 
     def stop(self) -> None:
         """Ends the main phase gracefully. Healing and final reads still follow."""
         if self._experiment.steered:  # a steered run has no planned length, so this is no interruption
-            self._finish()
+            self._end_steered_run()
             return
-        now = self._world.now()
-        begins, ends = self._main_ns or (now, now + 1)  # a stop before the main phase interrupts it after 0 s
-        if now < ends and self.interrupted is None:
-            self.interrupted = Interrupted(round((now - begins) / 1e9, 3), self._experiment.time_limit)
+        is_early = self._main_elapsed_ns() < int(self._experiment.time_limit * 1e9)
+        if is_early and self.interrupted is None:
+            self.interrupted = Interrupted(round(self._main_elapsed_ns() / 1e9, 3), self._experiment.time_limit)
         self.interpreter.stop()
+
+    def _main_elapsed_ns(self) -> int:
+        return 0 if self._main_began_ns is None else self._world.now() - self._main_began_ns
 
     async def run(self, before_restart: Callable[[], Awaitable[bool]] | None = None) -> None:
         """Runs all phases. Raises CannotRun or HealFailed.
@@ -276,27 +275,27 @@ class Coordinator:
 
     async def _run_phases(self, before_restart: Callable[[], Awaitable[bool]] | None) -> None:
         with self._phase("main", self._experiment.time_limit):
-            began = self._world.now()
-            self._main_ns = began, began + int(self._experiment.time_limit * 1e9)
+            self._main_began_ns = self._world.now()
             await self._run_main_phase()
         with self._phase(HEALING):
-            await self._nemesis.heal_all(deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s))
-            await self._wait_ready()
-            self.steps[HEALING].done = True
-            was_stuck = self._is_stuck()
-            if was_stuck:
-                self._skip(NOT_RECOVERED, CATCHING_UP)
-            else:
-                await self._wait_caught_up(CATCH_UP_S)
+            await self._heal()
+
+        was_stuck = self._is_stuck()
         await self._read_and_compare(FINAL_READS)
         if was_stuck and not self._is_stuck():  # the main phase was cut short for a node that did recover after all
             self.steps[MAIN_PHASE] = PlannedStep(MAIN_PHASE, skipped="a node recovered only after the recovery limit")
+
         checks_passed = before_restart is None or await before_restart()
         if final_restart.PHASE in self.steps:
             if reason := self._reason_not_to_restart(checks_passed):
                 self._skip(reason, final_restart.PHASE, final_restart.READS_PHASE)
             else:
-                await self._verify_durability()
+                await self._restart_all_nodes()
+                await self._read_and_compare(final_restart.READS_PHASE)
+        await self._close()
+
+    async def _close(self) -> None:
+        """Closes the clients, and raises the errors that were kept so that the run could finish."""
         await self.interpreter.close()
         if hasattr(self._system, "wait_closed"):  # its sessions close in the background
             await self._system.wait_closed()
@@ -305,16 +304,6 @@ class Coordinator:
             raise self._hook_error
         if (error := self.interpreter.close_error) is not None:
             raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
-
-    def _reason_not_to_restart(self, checks_passed: bool) -> str | None:
-        if self.interrupted is not None:
-            return "the run was interrupted"
-        if not checks_passed or (self._plan.backend.simulated and not self.caught_up):
-            return "an invariant was already violated"
-        convergence = None if self._real is None else self._real.convergence
-        if convergence is not None and (reason := convergence.reason_not_to_restart()):
-            return reason
-        return NOT_RECOVERED if self._is_stuck() else None
 
     def _is_stuck(self) -> bool:
         """Returns True if a node, or the whole cluster, has served nothing for longer than the recovery limit."""
@@ -325,84 +314,7 @@ class Coordinator:
         for name in names:
             self.steps[name] = PlannedStep(name, skipped=reason, harmless=True)
 
-    async def _wait_ready(self) -> None:
-        """Waits for a leader. Without one, a few reads show whether the cluster serves despite what it reports."""
-        if self._real is None:
-            await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
-            return
-        recovery = self._real.recovery
-        try:
-            await wait_leader(self._world, self._monitor, self.recovery_terms.limit_s, recovery.outage_since_ns)
-        except StartFailed:
-            await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
-            await recovery.ask_every_node()
-            raise
-
-    async def _read_and_compare(self, phase: str) -> None:
-        seconds = FINAL_CALL_TIMEOUT_S if self._is_stuck() else FINAL_READS_S  # a stuck node would use up all of it
-        with self._phase(phase, seconds):
-            await self._prepare_final_reads()
-            if self._real is None:
-                await self.interpreter.run(self._workload_mix.final(seconds, self.interpreter.keys))
-            else:
-                await self._read_real_nodes(self._real, seconds)
-        self.steps[phase].done = True
-        # If the members differed before the final restart, keep those states, because the restart could hide that.
-        diverged = self.states is not None and compare_states(self.states).anomalies
-        if isinstance(self._system, ReportsState) and not diverged:
-            with self._phase(COMPARISON, CONVERGENCE_TIMEOUT_S):
-                replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
-                self.states = await collect_final_states(self._world, self._system, replicas)
-            self.steps[COMPARISON].done = True
-
-    async def _read_real_nodes(self, real: _RealSteps, seconds: float) -> None:
-        if self.recovery_terms.assisted:  # the system needed a hook or a restart to recover, so count from now
-            real.recovery.silences.restart(self._world.now())
-        await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
-        await real.queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
-        reads = self._workload_mix.final(seconds, self.interpreter.keys)
-        await real.read_back.run(reads, seconds, real.convergence)
-        if self.interrupted is None:
-            await real.recovery.after_final_reads()
-
-    async def _prepare_final_reads(self) -> None:
-        """Runs the system's `before_final_reads` hook. While accepted work is waiting, its progress is watched."""
-        real = self._real
-        if real is not None and (real.progress.lacks_fresh_request or real.progress.backlog.waiting()):
-            await real.recovery.without_load(real.progress.send_fresh_request)
-        if not isinstance(self._system, PreparesFinalReads):
-            return
-        hook = partial(self._run_hook, self._system)
-        if real is not None and real.progress.backlog.waiting():
-            await real.recovery.without_load(partial(real.progress.unless_stalled, hook))
-        else:
-            await hook()
-
-    async def _run_hook(self, system: PreparesFinalReads) -> None:
-        """Keeps the hook's error until after the final reads, which may show why it failed."""
-        try:
-            await system.before_final_reads(self._client_nodes)
-        except PluginError as error:
-            self._hook_error = self._hook_error or error
-
-    async def _verify_durability(self) -> None:
-        committed = max((status.commit for status in self._monitor.view().values() if status is not None), default=0)
-        with self._phase(final_restart.PHASE):
-            names = [node.name for node in self._nodes]
-            power_loss = any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)
-            if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
-                await self._capabilities.processes.restart(names)  # a server may have exited by design
-            script = self._plan.script or Script()
-            any_byte = any(fault.any_byte for fault in script.faults)
-            capabilities = self._capabilities.with_power_semantics(strict=script.has_strict_power, any_byte=any_byte)
-            await final_restart.restart_all(
-                names, capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
-            )
-            self.restarted = self.steps[final_restart.PHASE].done = True
-            self._monitor.forget()
-            await self._wait_ready()
-            await self._wait_caught_up(CATCH_UP_S, committed)
-        await self._read_and_compare(final_restart.READS_PHASE)
+    # The main phase
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
@@ -419,6 +331,9 @@ class Coordinator:
             await nemesis_task
             if self.steering is not None:
                 self.steering.over()
+
+    def _operations(self) -> Generator:
+        return self._workload_mix.main(self._world.now())
 
     def _has_bursts(self) -> bool:
         """Returns True if bursts of load must be generated.
@@ -449,26 +364,6 @@ class Coordinator:
         if not self._experiment.steered:
             self.interpreter.stop()
 
-    def _put_manual(self, command: Command) -> None:
-        if isinstance(command, Begin):
-            self.manual_requests[command.fault] = command.exact
-        self._commands.put(command)
-
-    def _put_scheduled(self, command: Command) -> None:
-        """Passes on a scheduled command, unless the user has switched the scheduled faults off."""
-        disabled = self.steering is not None and not self.steering.drawn  # the user has said `random-faults off`
-        if isinstance(command, Load):
-            if self._rate_overridden or not disabled:  # a rate that the schedule has changed must be restored
-                self._rate_overridden = command.per_second != self._experiment.rate
-                self._commands.put(command)
-        elif isinstance(command, Begin) and disabled:
-            self._skipped_faults.add(command.fault)
-        elif not (isinstance(command, End) and command.fault in self._skipped_faults):
-            self._commands.put(command)
-
-    def _operations(self) -> Generator:
-        return self._workload_mix.main(self._world.now())
-
     def _schedule(self) -> Iterable[ScheduledCommand]:
         if self._plan.script is not None:
             return self._plan.script.commands()
@@ -494,6 +389,49 @@ class Coordinator:
             nodes=len(self._nodes),
         )
 
+    def _put_scheduled(self, command: Command) -> None:
+        """Passes on a scheduled command, unless the user has switched the scheduled faults off."""
+        disabled = self.steering is not None and not self.steering.drawn  # the user has said `random-faults off`
+        if isinstance(command, Load):
+            if self._rate_overridden or not disabled:  # a rate that the schedule has changed must be restored
+                self._rate_overridden = command.per_second != self._experiment.rate
+                self._commands.put(command)
+        elif isinstance(command, Begin) and disabled:
+            self._skipped_faults.add(command.fault)
+        elif isinstance(command, End) and command.fault in self._skipped_faults:
+            return
+        else:
+            self._commands.put(command)
+
+    def _put_manual(self, command: Command) -> None:
+        if isinstance(command, Begin):
+            self.manual_requests[command.fault] = command.exact
+        self._commands.put(command)
+
+    # Healing
+
+    async def _heal(self) -> None:
+        await self._nemesis.heal_all(deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s))
+        await self._wait_ready()
+        self.steps[HEALING].done = True
+        if self._is_stuck():
+            self._skip(NOT_RECOVERED, CATCHING_UP)
+        else:
+            await self._wait_caught_up(CATCH_UP_S)
+
+    async def _wait_ready(self) -> None:
+        """Waits for a leader. Without one, a few reads show whether the cluster serves despite what it reports."""
+        if self._real is None:
+            await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
+            return
+        recovery = self._real.recovery
+        try:
+            await wait_leader(self._world, self._monitor, self.recovery_terms.limit_s, recovery.outage_since_ns)
+        except StartFailed:
+            await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+            await recovery.ask_every_node()
+            raise
+
     async def _wait_caught_up(self, seconds: float, committed: int = 0) -> None:
         """Waits until every node has applied all committed entries, and at least up to `committed`.
 
@@ -510,6 +448,85 @@ class Coordinator:
                 return
             await self._world.sleep(POLL_INTERVAL_S)
         self.steps[CATCHING_UP].done = self.caught_up
+
+    # The final reads
+
+    async def _read_and_compare(self, phase: str) -> None:
+        seconds = FINAL_CALL_TIMEOUT_S if self._is_stuck() else FINAL_READS_S  # a stuck node would use up all of it
+        with self._phase(phase, seconds):
+            await self._prepare_final_reads()
+            if self._real is None:
+                await self.interpreter.run(self._workload_mix.final(seconds, self.interpreter.keys))
+            else:
+                await self._read_real_nodes(self._real, seconds)
+        self.steps[phase].done = True
+        # If the members differed before the final restart, keep those states, because the restart could hide that.
+        diverged = self.states is not None and compare_states(self.states).anomalies
+        if isinstance(self._system, ReportsState) and not diverged:
+            with self._phase(COMPARISON, CONVERGENCE_TIMEOUT_S):
+                replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
+                self.states = await collect_final_states(self._world, self._system, replicas)
+            self.steps[COMPARISON].done = True
+
+    async def _prepare_final_reads(self) -> None:
+        """Runs the system's `before_final_reads` hook. While accepted work is waiting, its progress is watched."""
+        real = self._real
+        if real is not None and (real.progress.lacks_fresh_request or real.progress.backlog.waiting()):
+            await real.recovery.without_load(real.progress.send_fresh_request)
+        if not isinstance(self._system, PreparesFinalReads):
+            return
+        hook = partial(self._run_hook, self._system)
+        if real is not None and real.progress.backlog.waiting():
+            await real.recovery.without_load(partial(real.progress.unless_stalled, hook))
+        else:
+            await hook()
+
+    async def _run_hook(self, system: PreparesFinalReads) -> None:
+        """Keeps the hook's error until after the final reads, which may show why it failed."""
+        try:
+            await system.before_final_reads(self._client_nodes)
+        except PluginError as error:
+            self._hook_error = self._hook_error or error
+
+    async def _read_real_nodes(self, real: _RealSteps, seconds: float) -> None:
+        if self.recovery_terms.assisted:  # the system needed a hook or a restart to recover, so count from now
+            real.recovery.silences.restart(self._world.now())
+        await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+        await real.queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
+        reads = self._workload_mix.final(seconds, self.interpreter.keys)
+        await real.read_back.run(reads, seconds, real.convergence)
+        if self.interrupted is None:
+            await real.recovery.after_final_reads()
+
+    # The final restart
+
+    def _reason_not_to_restart(self, checks_passed: bool) -> str | None:
+        if self.interrupted is not None:
+            return "the run was interrupted"
+        if not checks_passed or (self._plan.backend.simulated and not self.caught_up):
+            return "an invariant was already violated"
+        convergence = None if self._real is None else self._real.convergence
+        if convergence is not None and (reason := convergence.reason_not_to_restart()):
+            return reason
+        return NOT_RECOVERED if self._is_stuck() else None
+
+    async def _restart_all_nodes(self) -> None:
+        committed = max((status.commit for status in self._monitor.view().values() if status is not None), default=0)
+        with self._phase(final_restart.PHASE):
+            names = [node.name for node in self._nodes]
+            power_loss = any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)
+            if traits(self._system).expected_exit_codes and self._capabilities.processes is not None:
+                await self._capabilities.processes.restart(names)  # a server may have exited by design
+            script = self._plan.script or Script()
+            any_byte = any(fault.any_byte for fault in script.faults)
+            capabilities = self._capabilities.with_power_semantics(strict=script.has_strict_power, any_byte=any_byte)
+            await final_restart.restart_all(
+                names, capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
+            )
+            self.restarted = self.steps[final_restart.PHASE].done = True
+            self._monitor.forget()
+            await self._wait_ready()
+            await self._wait_caught_up(CATCH_UP_S, committed)
 
 
 def planned_steps(plan: Plan, system: System) -> list[PlannedStep]:

@@ -99,9 +99,10 @@ class ProgressWait:
         """Lets the workers finish the backlog that a fault has left, so that the next episode does not add to it.
 
         It waits only once after each fault. Otherwise it would also wait for a burst that the schedule has begun."""
-        if self._backlog_awaited_after_ns == self.backlog.quiet.since_ns:
+        last_fault_end_ns = self.backlog.quiet.since_ns
+        if self._backlog_awaited_after_ns == last_fault_end_ns:
             return
-        self._backlog_awaited_after_ns = self.backlog.quiet.since_ns
+        self._backlog_awaited_after_ns = last_fault_end_ns
         for _ in range(CATCH_UP_ROUNDS):
             before = self._count_waiting()
             await self._wait_while(self._is_behind, CATCH_UP_ROUND_S)

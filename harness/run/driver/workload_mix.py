@@ -1,7 +1,7 @@
 """Several workloads in one run: each has its own keys, its own processes and its own clients.
 
 The processes are distributed in blocks of equal size, and a process that takes over from another (p + concurrency)
-belongs to the same workload. Rate and time limit apply to all of them together.
+belongs to the same *thread*, and so to the same workload. Rate and time limit apply to all of them together.
 
 A schedule may have any process do any workload's operation. Its processes have a client for every workload, and the key
 decides which of them is used.
@@ -53,13 +53,12 @@ class WorkloadMix:
         factories = [workload.client(system, nodes, self._options) for workload in self._workloads]
 
         def make(world: World, process: int) -> Client:
-            home = process % self.concurrency // self._per_workload
+            home = process % self.concurrency // self._per_workload  # the index of the process's own workload
             if not self._scripted:
                 return factories[home](world, process)
-            numbers = [
-                process + _client_block(number, home) * EXTRA_CLIENT_OFFSET * len(nodes)
-                for number in range(len(factories))
-            ]
+            offset = EXTRA_CLIENT_OFFSET * len(nodes)  # a multiple of the nodes, so that all use the same node
+            numbers = [process + (index + 1) * offset for index in range(len(factories))]
+            numbers[home] = process
             return RoutingClient(self._workloads, factories, world, numbers, home)
 
         return make
@@ -122,6 +121,7 @@ class Shortfall:
 
     workloads: Sequence[Workload]
     needed: Counter[tuple[int | None, str]]
+    """By the workload's index and the operation's name."""
     _invoked: set[tuple[int | None, str]] = field(default_factory=set)
     _pending: dict[int | str, tuple[int | None, str]] = field(default_factory=dict)
 
@@ -138,12 +138,6 @@ class Shortfall:
     def remains(self) -> bool:
         """An operation that has never been invoked may belong to the final reads, as the drain of a queue does."""
         return not self._invoked.isdisjoint(self.needed)
-
-
-def _client_block(number: int, home: int) -> int:
-    """Returns the block of process numbers that a workload's client uses: 0 for the process's own workload, and a
-    distinct positive number for each other workload."""
-    return 0 if number == home else number + 1
 
 
 class RoutingClient:
