@@ -4,8 +4,8 @@ Each node is two containers. The *holder* runs the node image and owns the netwo
 container joins both. Faults are injected from the holder over SSH, as for any other Docker node, so the service's image
 needs no shell or tools, and firewall rules, addresses and published ports survive when the service is killed.
 
-Reading order: service_definition and project (parsing); software, roles, application, ports and topology
-(inference); images, volumes and container (Docker resources); server_process; outbound; startup; observation
+Reading order: service_definition, compose_file, subnet and project (parsing); software, roles, application, ports and
+topology (inference); images, volumes and container (Docker resources); server_process; outbound; startup; observation
 (checking the inference); cluster; backend.
 """
 

@@ -1,17 +1,13 @@
 """Infers the parts of an application from the structure of its compose file.
 
-In a cluster's file, the replicated servers are under test, and everything else is a helper. In an application's file
-it is the other way round: clients call the user's own services, and the stores and workers behind them fail. Those
-services have arbitrary names, so what counts here is who needs whom, and who publishes a port. A service is one of:
+In a cluster's file, the replicated servers are under test, and everything else is a helper. In an application's file,
+clients call the user's own services, and the stores and workers behind them fail. Those services have arbitrary names,
+so what counts is who publishes a port, and who *needs* whom: depends on it or names it in a setting. The kinds are:
 
     store    a well-known database or broker, or a proxy for one
     job      it runs once and exits, such as a migration
     tool     a well-known dashboard or monitor
     program  anything else: the application's own services, and its web servers
-
-Jobs, tools and unrelated programs are *outsiders*, which get no faults. A service *needs* another if it depends on it
-or names it in its settings (roles.py). The programs that need a service are its *callers*. An image's *vendor* is its
-namespace, such as "grafana" in grafana/loki. A *page* is a program that only serves web pages.
 """
 
 from __future__ import annotations
@@ -32,6 +28,7 @@ from raftstorm.harness.backends.compose.roles import (
 )
 from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.compose.software import (
+    Software,
     Tier,
     arguments,
     exposed_ports,
@@ -46,13 +43,13 @@ from raftstorm.harness.backends.compose.software import (
 )
 
 _JOB_PROGRAM: Final = re.compile(r"\b(migrat\w+|seed\w*|alembic|flyway|liquibase|mc|tests?|pytest)\b")
-_PAGE_NAME: Final = re.compile(r"\b(front\w*|\w*ui|client)\b")
+_FRONTEND_NAME: Final = re.compile(r"\b(front\w*|\w*ui|client)\b")
 
 
 class Rank(NamedTuple):
     """A sort key for how likely it is that clients call a service. The greatest is the likeliest."""
 
-    is_not_only_called: bool
+    may_be_entry_point: bool
     """False for a service that others call but that calls nothing itself, such as a stub or a mail server."""
     publishes_api: bool
     """True if it publishes a port, and does more than serve web pages."""
@@ -62,7 +59,7 @@ class Rank(NamedTuple):
     is_gateway: bool
     """True if it is named a gateway. One often finds its services in a registry, so `services_behind` is too low."""
     is_outermost: bool
-    """True if no other program with a port calls it, except for pages."""
+    """True if no other program with a port calls it, except for web frontends."""
     services_behind: int
     """How many services it needs, directly or indirectly."""
 
@@ -112,7 +109,7 @@ class Stack:
     def _find_tools(self) -> dict[str, str]:
         """Returns the tools, each with its description.
 
-        One from the application's own vendor, such as an "admin-ui", belongs to the application if it uses a store."""
+        An image's vendor is its namespace. acme/admin-ui beside acme/api is no tool if it uses a store."""
         tools = {name for name, service in self._services.items() if is_tool_image(service)}
         own_vendors = {vendor(each) for name, each in self._services.items() if name not in tools | self.stores}
         own_vendors.discard("")  # official images have no vendor
@@ -122,7 +119,7 @@ class Stack:
             is_celery_dashboard = "flower" in arguments(service)  # it runs from the application's own image
             if vendor(service) not in own_vendors or is_celery_dashboard:
                 descriptions[name] = "a tool"
-            elif not self._needs[name] & self.stores:
+            elif not self._uses_store(name):
                 descriptions[name] = "a tool (guess)"
         return descriptions
 
@@ -135,6 +132,9 @@ class Stack:
         service = self._services[name]
         vendors = {vendor(self._services[other]) for other in self._programs if other != name} - {""}
         return bool(service.build) or vendor(service) in vendors or self._shares_image(name, self._programs)
+
+    def _uses_store(self, name: str) -> bool:
+        return bool(self._needs[name] & self.stores)
 
     def _has_port(self, name: str) -> bool:
         return bool(self._services[name].ports or exposed_ports(self._services[name]))
@@ -151,27 +151,11 @@ class Stack:
         programs = [name for name in self._programs if not self._is_proxy(name) and not self._services[name].network_of]
         if not self._are_central(programs):
             return False
-        store_software = {recognise(self._services[name]) for name in self.stores - self._jobs.keys()}
-        databases = {software.name for software in store_software if software.tier == Tier.STORE}
-        roles = self.roles().values()
-
-        # Case 1: the file has a cluster of stores. It takes several programs and databases to outweigh that.
-        # Internal and front tiers, like TiKV or mongos, exist only in a cluster.
-        has_cluster_tiers = any(software.tier in (Tier.INTERNAL, Tier.FRONT) for software in store_software)
-        if has_cluster_tiers or any(map(self._is_replicated_store, roles)):
-            one_per_role = [names[0] for names in roles]
-            store_users = [name for name in one_per_role if name in programs and self._needs[name] & self.stores]
-            return len(store_users) > 1 and len(databases) > 1
-
-        # Case 2: replicated programs are a cluster of unknown software, unless they use a database and ignore each
-        # other. They are grouped here as they would be in a cluster's file.
-        cluster_roles = group_services(self._services).values()
-        replicated_programs = [names for names in cluster_roles if len(names) > 1 and names[0] in programs]
-        if replicated_programs:
-            return bool(databases) and not any(map(self._list_each_other, replicated_programs))
-
-        # Case 3: nothing is replicated. An application then has a store, or else a build and no image twice.
-        if store_software:
+        if self._has_store_cluster():  # it takes several programs and databases to outweigh a cluster
+            return self._count_roles_using_stores(programs) > 1 and len(self._databases()) > 1
+        if replica_groups := self._replica_groups(programs):  # they may be a cluster of unknown software
+            return bool(self._databases()) and not any(map(self._list_each_other, replica_groups))
+        if self._store_software():
             return True
         is_built = any(self._services[name].build for name in programs)
         return is_built and not any(self._shares_image(name, programs) for name in programs)
@@ -180,13 +164,32 @@ class Stack:
         """Returns True if the programs seem to be the point of the file, and not an extra beside its stores.
 
         They are if one needs a service, is needed or is built, or else if programs publish ports and stores do not."""
-        if any(self._needs[name] or self._callers(name) or self._services[name].build for name in programs):
+        if any(self._needs[name] or self._programs_needing(name) or self._services[name].build for name in programs):
             return True
         published = {name for name, service in self._services.items() if service.published}
         return published.isdisjoint(self.stores) and not published.isdisjoint(programs)
 
-    def _is_replicated_store(self, names: Sequence[str]) -> bool:
-        return len(names) > 1 and names[0] in self.stores and names[0] not in find_jobs(self._services)
+    def _store_software(self) -> set[Software]:
+        return {recognise(self._services[name]) for name in self.stores if name not in self._jobs}
+
+    def _databases(self) -> set[str]:
+        return {software.name for software in self._store_software() if software.tier == Tier.STORE}
+
+    def _has_store_cluster(self) -> bool:
+        """Returns True if a store is replicated, or is one that exists only in a cluster, like TiKV or mongos."""
+        if any(software.tier in (Tier.INTERNAL, Tier.FRONT) for software in self._store_software()):
+            return True
+        servers = self.stores - find_jobs(self._services)
+        return any(len(members) > 1 and members[0] in servers for members in self.roles().values())
+
+    def _count_roles_using_stores(self, programs: Sequence[str]) -> int:
+        store_users = [name for name in programs if self._uses_store(name)]
+        return len([members for members in self.roles().values() if members[0] in store_users])
+
+    def _replica_groups(self, programs: Sequence[str]) -> list[list[str]]:
+        """Returns the groups of programs that would count as replicas in a cluster's file."""
+        groups = group_services(self._services).values()
+        return [members for members in groups if len(members) > 1 and members[0] in programs]
 
     def _list_each_other(self, names: Sequence[str]) -> bool:
         """Returns True if replicas refer to each other, as the members of a cluster do."""
@@ -210,7 +213,7 @@ class Stack:
         """Returns True if one setting, such as a connection string, names both."""
         values = [value for service in self._services.values() for _, value in settings(service)]
         words_by_value = [set(re.findall(r"[\w.-]+", value)) for value in values]
-        return any(found & one.host_names and found & other.host_names for found in words_by_value)
+        return any(tokens & one.host_names and tokens & other.host_names for tokens in words_by_value)
 
     def outsiders(self, unsupported: Collection[str]) -> dict[str, str]:
         """Returns the services that get no faults, each with the reason. The `unsupported` ones cannot run."""
@@ -221,26 +224,29 @@ class Stack:
         """Returns True if a program is an outsider.
 
         That is assumed more readily of one that cannot run, because otherwise the whole file would be refused."""
-        is_unrelated = not (self._needs[name] or self._callers(name) or self._is_own_code(name))
+        is_unrelated = not (self._needs[name] or self._programs_needing(name) or self._is_own_code(name))
         if can_run:
             return is_unrelated and not self._keeps_running(name)
         return is_unrelated or self._is_proxy(name) or not self._may_be_called(name)
 
     def _may_be_called(self, name: str) -> bool:
-        return self._has_port(name) or bool(self._callers(name))
+        return self._has_port(name) or bool(self._programs_needing(name))
 
-    def _callers(self, name: str) -> list[str]:
+    def _programs_needing(self, name: str) -> list[str]:
         return [other for other in self._programs if name in self._needs[other]]
 
     def may_be_outsider(self, name: str) -> bool:
         """Returns True if a service could as well be a job or an unknown tool."""
-        if name in self.stores:  # a store's image may also run a command, or only hold a volume
-            return bool(program(self._services[name])) and not self._may_be_called(name)
-        if any(map(self._is_own_code, self._callers(name))):
-            # The application calls it, so it is in doubt only if it is a third party's image that needs nothing.
-            return not (self._is_own_code(name) or self._needs[name])
-        is_surely_a_part = self._keeps_running(name) and self._is_own_code(name) and self._needs[name] & self.stores
-        return not is_surely_a_part
+        return not self._surely_belongs(name)
+
+    def _surely_belongs(self, name: str) -> bool:
+        if name in self.stores:  # with another command, a store's image may run a client, or only hold a volume
+            runs_default_command = not program(self._services[name])
+            return runs_default_command or self._may_be_called(name)
+        is_called_by_own_code = any(map(self._is_own_code, self._programs_needing(name)))
+        if is_called_by_own_code:
+            return self._is_own_code(name) or bool(self._needs[name])
+        return self._is_own_code(name) and self._keeps_running(name) and self._uses_store(name)
 
     def client_service(self, among: Collection[str]) -> tuple[str, bool] | None:
         """Returns the program that clients call, and whether that is certain, or None if `among` has no program.
@@ -250,18 +256,18 @@ class Stack:
         if not ranks:
             return None
         best = max(ranks, key=ranks.__getitem__)
-        plausible = [name for name, rank in ranks.items() if rank.is_not_only_called and self._services[name].published]
+        plausible = [name for name, rank in ranks.items() if rank.may_be_entry_point and self._services[name].published]
         is_certain = plausible == [best] and (self._is_own_code(best) or self._is_proxy(best))
         return best, is_certain
 
     def _rank(self, name: str) -> Rank:
         behind = self._services_behind(name)
-        # Pages do not count as callers here, and neither do those without a port: a worker often waits for the web
-        # service, only because that migrates the database.
-        is_outermost = not any(self._has_port(other) and not self._is_page(other) for other in self._callers(name))
+        # A worker has no port. It often waits for the web service only because that service migrates the database.
+        callers = [caller for caller in self._programs_needing(name) if self._has_port(caller)]
+        is_outermost = all(map(self._is_web_frontend, callers))
         return Rank(
-            is_not_only_called=is_outermost or bool(behind),
-            publishes_api=bool(self._services[name].published) and not self._is_page(name),
+            may_be_entry_point=is_outermost or bool(behind),
+            publishes_api=bool(self._services[name].published) and not self._is_web_frontend(name),
             has_port=self._has_port(name),
             may_listen=self._has_port(name) or not arguments(self._services[name]),
             is_gateway="gateway" in words(name) and is_outermost and bool(behind),
@@ -276,13 +282,13 @@ class Stack:
             reached += self._needs[each].difference(reached, self._tools)
         return reached[1:]
 
-    def _is_page(self, name: str) -> bool:
+    def _is_web_frontend(self, name: str) -> bool:
         """Returns True for a service that only serves web pages, which make the browser call another service's API."""
-        if self._needs[name] & self.stores or self._is_proxy(name):
+        if self._uses_store(name) or self._is_proxy(name):
             return False
         apis = [self._services[other] for other in self._programs if other != name and self._needs[other]]
         api_ports = {port for api in apis for port in api.published}
-        if _PAGE_NAME.search(" ".join(words(name))):  # a name such as "frontend" is enough if there is an API
+        if _FRONTEND_NAME.search(" ".join(words(name))):  # a name such as "frontend" is enough if there is an API
             return bool(api_ports)
         # Otherwise its settings must name an API's published port on localhost, which is how a browser reaches it.
         text = " ".join(value for _, value in settings(self._services[name]))

@@ -57,40 +57,26 @@ def resolve(
     """Returns the resolved configuration and the names of the unset variables that it uses. Raises BadInput.
 
     A secret or config that comes from a variable gets its value as `content`. Secrets are masked from here on."""
+    _check_file(path)
+    for name in overrides:
+        _check_file(str(Path(path).parent / name))
     file = Path(path).absolute()
     override_files = [file.parent / name for name in overrides]
-    for each in (path, *(str(Path(path).parent / name) for name in overrides)):
-        _check_file(each)
     command = compose_command()
     try:
         config, stderr = _config(command, path, variables, overrides=override_files)
     except BadInput as error:
         if "'environment' does not match" not in str(error):  # how Compose 1 rejects a secret from a variable
             raise
-        config, stderr = _config(command, path, variables, _for_compose_1(file), override_files)
-    dotenv_names = _DOTENV_NAME.findall(_read_text(file.with_name(".env")))
-    all_variables = {**os.environ, **_read_variables(command, path, dotenv_names), **variables}
+        config, stderr = _config(command, path, variables, text=_for_compose_1(file), overrides=override_files)
+
+    all_variables = {**os.environ, **_read_dotenv(command, path), **variables}
     _fill_in_content(config, all_variables)
-    public_text = " ".join(f"{each} {_read_text(each)}" for each in (file, *override_files))
-    _register_secrets(config, all_variables, public_text)
-    _attach_base_builds(config.get("services") or {})
-    active_profiles = set(all_variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
-    config["services"] = {  # Compose 1 prints the services of all profiles
-        name: service
-        for name, service in (config.get("services") or {}).items()
-        if not service.get("profiles") or active_profiles & {"*", *service["profiles"]}
-    }
+    _register_secrets(config, all_variables, [file, *override_files])
+    services = config.get("services") or {}
+    _attach_base_builds(services)
+    config["services"] = {name: service for name, service in services.items() if _is_enabled(service, all_variables)}
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
-
-
-def _fill_in_content(config: Mapping[str, Any], variables: Mapping[str, str]) -> None:
-    """Gives each secret or config that comes from a variable its value."""
-    for section in ("secrets", "configs"):
-        for definition in filter(None, (config.get(section) or {}).values()):
-            if _VARIABLE_KEY in definition:  # `_for_compose_1` has renamed it
-                definition["environment"] = definition.pop(_VARIABLE_KEY)
-            if definition.get("environment") in variables:
-                definition["content"] = variables[definition["environment"]]
 
 
 def _check_file(path: str) -> None:
@@ -99,39 +85,6 @@ def _check_file(path: str) -> None:
         raise BadInput(f"The compose file {path} {'is not a regular file' if file.exists() else 'does not exist'}.")
     if file.stat().st_size > MAX_FILE_BYTES:
         raise BadInput(f"The compose file {path} exceeds {MAX_FILE_BYTES >> 20} MiB.")
-
-
-def _attach_base_builds(services: Mapping[str, Any]) -> None:
-    """Copies into each `build` section the builds that it names as `service:NAME`.
-
-    The services that they belong to are often never started, and so are not among those that `build` gets."""
-    builds = {name: each["build"] for name, each in services.items() if isinstance(each.get("build"), dict)}
-    originals = {name: dict(section) for name, section in builds.items()}
-    for name, section in builds.items():
-        if bases := _bases(name, originals):
-            section[_BASES_KEY] = {base: {"build": originals[base]} for base in bases}
-
-
-def _bases(name: str, builds: Mapping[str, Any]) -> list[str]:
-    """Lists the services whose images a build needs, directly or through another."""
-    found = [name]
-    for service in found:  # the list grows during the loop
-        contexts = builds[service].get("additional_contexts") or {}
-        named = [str(each).removeprefix("service:") for each in contexts.values() if str(each).startswith("service:")]
-        found += [base for base in named if base in builds and base not in found]
-    return found[1:]
-
-
-def with_base_builds(services: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
-    """Adds the services that the builds of `services` need."""
-    complete: dict[str, Any] = {}
-    for name, service in services.items():
-        section = dict(service["build"])
-        for number, (base, definition) in enumerate(section.pop(_BASES_KEY, {}).items()):
-            untagged = {key: value for key, value in definition["build"].items() if key != "tags"}
-            complete.setdefault(base, {**service, "build": untagged, "image": f"{service['image']}-{number}"})
-        complete[name] = {**service, "build": section}
-    return complete
 
 
 def _config(
@@ -176,17 +129,29 @@ def _for_compose_1(file: Path) -> str | None:
     return None
 
 
-def _read_variables(command: list[str], path: str, names: Sequence[str]) -> dict[str, str]:
-    """Lets Compose resolve variables, since the syntax and precedence of .env depend on its version."""
+def _read_dotenv(command: list[str], path: str) -> dict[str, str]:
+    """Lets Compose resolve the variables of .env in a dummy service, since their syntax depends on its version."""
+    names = _DOTENV_NAME.findall(_read_text(Path(path).absolute().with_name(".env")))
     if not names:
         return {}
-    probe = {"services": {"probe": {"image": "probe", "environment": {name: f"${{{name}-}}" for name in names}}}}
-    environment = _config(command, path, {}, json.dumps(probe))[0]["services"]["probe"]["environment"]
-    return {name: str(value) for name, value in environment.items()}
+    probe = {"image": "probe", "environment": {name: "${" + name + "-}" for name in names}}
+    config, _ = _config(command, path, {}, text=json.dumps({"services": {"probe": probe}}))
+    return {name: str(value) for name, value in config["services"]["probe"]["environment"].items()}
 
 
-def _register_secrets(config: Mapping[str, Any], variables: Mapping[str, str], public_text: str) -> None:
-    """Registers the values that output must mask. `public_text` is that of the compose files, which is no secret."""
+def _fill_in_content(config: Mapping[str, Any], variables: Mapping[str, str]) -> None:
+    """Gives each secret or config that comes from a variable its value."""
+    for section in ("secrets", "configs"):
+        for definition in filter(None, (config.get(section) or {}).values()):
+            if _VARIABLE_KEY in definition:  # `_for_compose_1` has renamed it
+                definition["environment"] = definition.pop(_VARIABLE_KEY)
+            if definition.get("environment") in variables:
+                definition["content"] = variables[definition["environment"]]
+
+
+def _register_secrets(config: Mapping[str, Any], variables: Mapping[str, str], files: Sequence[Path]) -> None:
+    """Registers the values that output must mask. What the compose `files` spell out is no secret."""
+    public_text = " ".join(f"{file} {_read_text(file)}" for file in files)
     secrets = known_secrets()
     secrets.add_variables(variables)
     for service in (config.get("services") or {}).values():  # values that the file lacks come from an `env_file`
@@ -232,37 +197,84 @@ def _replace(value: Any, old: str, new: str) -> Any:
     return value.replace(old, new) if isinstance(value, str) else value
 
 
+def _is_enabled(service: Mapping[str, Any], variables: Mapping[str, str]) -> bool:
+    """Returns False for a service of an inactive profile, which Compose 1 prints too."""
+    active_profiles = set(variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
+    return not service.get("profiles") or bool(active_profiles & {"*", *service["profiles"]})
+
+
+def _attach_base_builds(services: Mapping[str, Any]) -> None:
+    """Stores in each `build` section a copy of its base builds: those it names as the context `service:NAME`.
+
+    A base service often never starts, so it is dropped before building. `with_base_builds` then restores it."""
+    builds = {name: each["build"] for name, each in services.items() if isinstance(each.get("build"), dict)}
+    originals = {name: dict(section) for name, section in builds.items()}
+    for name, section in builds.items():
+        if bases := _bases(name, originals):
+            section[_BASES_KEY] = {base: {"build": originals[base]} for base in bases}
+
+
+def _bases(name: str, builds: Mapping[str, Any]) -> list[str]:
+    """Lists the services whose images a build needs, directly or through another."""
+    found = [name]
+    for service in found:  # the list grows during the loop
+        contexts = builds[service].get("additional_contexts") or {}
+        named = [str(each).removeprefix("service:") for each in contexts.values() if str(each).startswith("service:")]
+        found += [base for base in named if base in builds and base not in found]
+    return found[1:]
+
+
+def with_base_builds(services: Mapping[str, Mapping[str, Any]]) -> dict[str, Any]:
+    """Turns the base builds stored in `services` back into services, each with an image tag of its own."""
+    complete: dict[str, Any] = {}
+    for name, service in services.items():
+        section = dict(service["build"])
+        for number, (base, definition) in enumerate(section.pop(_BASES_KEY, {}).items()):
+            untagged = {key: value for key, value in definition["build"].items() if key != "tags"}
+            complete.setdefault(base, {**service, "build": untagged, "image": f"{service['image']}-{number}"})
+        complete[name] = {**service, "build": section}
+    return complete
+
+
 def build(
     services: Mapping[str, Mapping[str, Any]],
     progress: Callable[[str], object],
     secrets: Mapping[str, Any] | None = None,
 ) -> None:
     """Builds services that consist of a resolved `build` section and an `image` tag. Raises CannotRun."""
+    environment = dict(os.environ)
     engine = find_engine()
-    # Compose does not look for the sockets of Podman and rootless Docker by itself.
-    environment = {**os.environ, **({} if engine.named_by else {"DOCKER_HOST": engine.url})}
-    secrets = {name: dict(definition or {}) for name, definition in (secrets or {}).items()}
-    for definition in secrets.values():
-        if "content" in definition:  # the build does not see .env
-            environment[definition["environment"]] = definition.pop("content")
-    lines: list[str] = []
+    if not engine.named_by:  # Compose does not look for the sockets of Podman and rootless Docker by itself
+        environment["DOCKER_HOST"] = engine.url
+    config = {"services": with_base_builds(services)}
+    if secrets:
+        config["secrets"] = {name: dict(definition or {}) for name, definition in secrets.items()}
+        for definition in config["secrets"].values():
+            if "content" in definition:  # the build does not see .env
+                environment[definition["environment"]] = definition.pop("content")
+
     with tempfile.TemporaryDirectory(prefix="raftstorm-compose-") as directory:
         file = Path(directory) / "compose.json"
-        content = {"services": with_base_builds(services), **({"secrets": dict(secrets)} if secrets else {})}
-        file.write_text(json.dumps(_replace(content, "$", "$$"), ensure_ascii=False), "utf-8")
-        command = [*compose_command(), "-p", "raftstorm", "-f", str(file), "build", "--force-rm"]
-        with subprocess.Popen(
-            command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
-        ) as process:
-            assert process.stdout is not None
-            try:
-                for line in filter(None, map(bytes.strip, process.stdout)):
-                    lines.append("".join(filter(str.isprintable, line.decode(errors="replace"))))
-                    progress(mask(lines[-1], foreign=True))
-            except BaseException:
-                process.terminate()
-                raise
-    if process.returncode != 0:
-        log = mask("\n".join(lines), foreign=True)
+        file.write_text(json.dumps(_replace(config, "$", "$$"), ensure_ascii=False), "utf-8")
+        exit_code, output = _run_build(file, environment, progress)
+    if exit_code != 0:
+        log = mask(output, foreign=True)
         message = f"Compose could not build {', '.join(services)}: {' / '.join(log.splitlines()[-4:]).rstrip('.')}."
         raise StartFailed(message, "build", {next(iter(services)): log})
+
+
+def _run_build(file: Path, environment: Mapping[str, str], progress: Callable[[str], object]) -> tuple[int, str]:
+    command = [*compose_command(), "-p", "raftstorm", "-f", str(file), "build", "--force-rm"]
+    lines: list[str] = []
+    with subprocess.Popen(
+        command, env=environment, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    ) as process:
+        assert process.stdout is not None
+        try:
+            for line in filter(None, map(bytes.strip, process.stdout)):
+                lines.append("".join(filter(str.isprintable, line.decode(errors="replace"))))
+                progress(mask(lines[-1], foreign=True))
+        except BaseException:
+            process.terminate()
+            raise
+    return process.returncode, "\n".join(lines)

@@ -84,42 +84,64 @@ class _Mention(NamedTuple):
 
 
 def find_ports(project: Project, name: str) -> Ports:
-    service, default = project.services[name], identify(project.services[name]).port
-    own = list(_mentions(service, service))  # in its own settings
-    anywhere = [each for other in project.services.values() for each in _mentions(other, service)]
-    named_internal = {each.port for each in own if _INTERNAL_SETTING.search(each.label)}
-    named_otherwise = {each.port for each in own if not _INTERNAL_SETTING.search(each.label)}
-    preferred = {each.port for each in own if _CLIENT_SETTING.search(each.label)} - named_internal
-    # One port may serve both peers and clients, as in `--listen-addr=:26257 --join=db1:26257`.
-    # If only internal settings name any port, the software's default client port still counts as one for clients.
-    also_for_clients = named_otherwise or (named_internal & {default})
+    service = project.services[name]
+    default = identify(service).port
+    own_mentions = list(_mentions(service, service))
     peers = [other for other, role in project.roles.items() if other != name and role == project.roles.get(name)]
+
+    def mentioned_by(sources: list[str]) -> list[int]:
+        return [mention.port for source in sources for mention in _mentions(project.services[source], service)]
+
     return Ports(
         listed=tuple(dict.fromkeys(port for member in project.network_group(name) for port in member.ports)),
-        configured=tuple(dict.fromkeys(each.port for each in (*own, *anywhere))),
+        configured=tuple(dict.fromkeys(mentioned_by([name, *project.services]))),
         default=default,
-        preferred=frozenset(preferred),
-        internal=frozenset((named_internal - also_for_clients) | (NOT_FOR_CLIENTS - preferred)),
-        dialed=frozenset(each.port for peer in peers for each in _mentions(project.services[peer], service)),
+        preferred=_preferred_ports(own_mentions),
+        internal=_internal_ports(own_mentions, default),
+        dialed=frozenset(mentioned_by(peers)),
         exposed=exposed_ports(service),
     )
 
 
+def _labelled(mentions: list[_Mention], label: re.Pattern[str]) -> frozenset[int]:
+    return frozenset(mention.port for mention in mentions if label.search(mention.label))
+
+
+def _preferred_ports(mentions: list[_Mention]) -> frozenset[int]:
+    return _labelled(mentions, _CLIENT_SETTING) - _labelled(mentions, _INTERNAL_SETTING)
+
+
+def _internal_ports(mentions: list[_Mention], default: int | None) -> frozenset[int]:
+    # One port may serve both peers and clients, as in `--listen-addr=:26257 --join=db1:26257`.
+    for_clients = {mention.port for mention in mentions if not _INTERNAL_SETTING.search(mention.label)}
+    if default and not for_clients:
+        for_clients = {default}
+    internal_by_setting = _labelled(mentions, _INTERNAL_SETTING) - for_clients
+    internal_by_convention = NOT_FOR_CLIENTS - _preferred_ports(mentions)
+    return internal_by_setting | internal_by_convention
+
+
 def _mentions(source: Service, target: Service) -> Iterator[_Mention]:
-    """Yields the ports of `target` that the settings of `source` mention."""
-    is_own = source is target
-    hosts = target.host_names | _LOCAL_HOSTS if is_own else target.host_names
+    """Yields the ports of `target` that the settings of `source` mention, as in PORT=80 or URL=http://target:80."""
+    hosts = set(target.host_names)
+    if source is target:
+        hosts |= _LOCAL_HOSTS
     for key, value in settings(source):
-        if is_own and value.isdecimal() and _OWN_PORT.search(key) and not _is_remote(key, source):
-            found = [("", value)]
-        else:
-            found = [(scheme, port) for scheme, host, port in _ADDRESS.findall(value) if host in hosts]
-        yield from (_Mention(int(port), f"{key} {scheme}") for scheme, port in found if 0 < int(port[:6]) < 65536)
+        if source is target and _is_port(value) and _sets_own_port(key, source):
+            yield _Mention(int(value), key)
+        for scheme, host, port in _ADDRESS.findall(value):
+            if host in hosts and _is_port(port):
+                yield _Mention(int(port), f"{key} {scheme}")
 
 
-def _is_remote(key: str, service: Service) -> bool:
-    """Returns True for the port of another server, such as SMTP_PORT beside SMTP_HOST=mail."""
+def _is_port(text: str) -> bool:
+    return text.isdecimal() and 0 < int(text[:6]) < 65536  # `int` rejects very long numbers
+
+
+def _sets_own_port(key: str, service: Service) -> bool:
+    """Returns True for a setting such as HTTP_PORT, but not for CACHE_PORT beside CACHE_HOST=redis."""
+    if not _OWN_PORT.search(key) or _REMOTE_PORT.search(key):
+        return False
     host_keys = (key.replace("port", "host"), key.replace("port", "server"))
-    hosts = [value for name, value in settings(service) if name in host_keys]
-    is_elsewhere = any(host not in (*_LOCAL_HOSTS, *service.host_names, "localhost", "127.0.0.1") for host in hosts)
-    return is_elsewhere or bool(_REMOTE_PORT.search(key))
+    hosts = {value for name, value in settings(service) if name in host_keys}
+    return hosts <= {*_LOCAL_HOSTS, *service.host_names, "localhost", "127.0.0.1"}

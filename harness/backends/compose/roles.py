@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Mapping
+from itertools import chain
 from typing import Final
 
 from raftstorm.harness.backends.compose.service_definition import COMPLETED, Service
@@ -59,26 +60,32 @@ def group_services(
     services: Mapping[str, Service], is_pair: Callable[[Service, Service], bool] | None = None
 ) -> dict[str, list[str]]:
     """Returns the services' names by role. `is_pair` says whether two are replicas; `are_alike` by default."""
-    is_pair = is_pair or are_alike
-    jobs = find_jobs(services)
-    groups: list[list[Service]] = []
-    for service in services.values():
-        # Merge the service with all groups in which it has a replica. Jobs stay apart from other services.
-        comparable = [group for group in groups if (group[0].name in jobs) == (service.name in jobs)]
-        merged = []
-        for group in comparable:
-            if any(is_pair(service, other) for other in group):
-                merged += group
-                groups.remove(group)
-        groups.append([*merged, service])
     roles: dict[str, list[str]] = {}
-    for group in groups:
+    for group in _replica_groups(services, is_pair or are_alike):
         members = [name for name, service in services.items() if service in group]
-        candidates = (*_role_names(group), *members, f"{members[0]}-{len(roles)}")
-        taken = {"", *roles, *(services.keys() - members)}
-        role = next(each for each in candidates if each not in taken)
+        possible_names = (*_role_names(group), *members, f"{members[0]}-{len(roles)}")
+        taken_names = roles.keys() | (services.keys() - members)
+        role = next(name for name in possible_names if name and name not in taken_names)
         roles[role] = members
     return roles
+
+
+def _replica_groups(
+    services: Mapping[str, Service], is_pair: Callable[[Service, Service], bool]
+) -> list[list[Service]]:
+    """Returns the connected components of `is_pair`. Jobs stay apart from other services."""
+    jobs = find_jobs(services)
+
+    def belongs_to(service: Service, group: list[Service]) -> bool:
+        is_same_kind = (service.name in jobs) == (group[0].name in jobs)
+        return is_same_kind and any(is_pair(service, member) for member in group)
+
+    groups: list[list[Service]] = []
+    for service in services.values():
+        matches = [group for group in groups if belongs_to(service, group)]
+        groups = [group for group in groups if group not in matches]
+        groups.append([*chain.from_iterable(matches), service])
+    return groups
 
 
 def _role_names(group: list[Service]) -> list[str]:
@@ -91,23 +98,34 @@ def _role_names(group: list[Service]) -> list[str]:
 
 
 def are_alike(one: Service, other: Service) -> bool:
-    """Returns True if two services of a cluster are replicas, judging by their names, software and peers."""
-    # Words such as "primary" only say which node leads at first, so they do not make a role.
-    differing_roles = (set(configured_roles(one)) ^ set(configured_roles(other))) - _REPLICA_WORDS
-    if differing_roles or bool(one.network_of) != bool(other.network_of):
+    """Returns True if two services of a cluster are replicas. The first rule that applies decides."""
+    if _configured_role(one) != _configured_role(other):
+        return False
+    if bool(one.network_of) != bool(other.network_of):
         return False
     software, other_software = identify(one), identify(other)
-    if stem(one.name) == stem(other.name):  # one of them may start through a script or image of its own
-        return software.tier == other_software.tier or not all(map(_runs_known_program, (one, other)))
+    same_stem = stem(one.name) == stem(other.name)
     if software.tier != other_software.tier:
-        return False
-    list_each_other = _peer_settings(one, other) & _peer_settings(other, one)
-    if list_each_other and program(one)[1:] == program(other)[1:]:
+        # The tier of db1 or db2 may be wrong if it starts through a script or image of its own.
+        tiers_are_reliable = _runs_known_program(one) and _runs_known_program(other)
+        return same_stem and not tiers_are_reliable
+    if same_stem or _are_configured_as_peers(one, other):
         return True
     same_image = repository(one) == repository(other)
-    if has_same_name(one.name, other.name):
+    if has_same_name(one.name, other.name):  # such as db-primary and db-replica
         return same_image or software.port == other_software.port
     return same_image and software == other_software and program(one) == program(other)
+
+
+def _configured_role(service: Service) -> set[str]:
+    """Returns words such as "broker", but none such as "primary", which only says which node leads at first."""
+    return set(configured_roles(service)) - _REPLICA_WORDS
+
+
+def _are_configured_as_peers(one: Service, other: Service) -> bool:
+    """Returns True if both run the same subcommands, and list each other in the same setting, such as --join."""
+    common_settings = _peer_settings(one, other) & _peer_settings(other, one)
+    return bool(common_settings) and program(one)[1:] == program(other)[1:]
 
 
 def _peer_settings(source: Service, target: Service) -> set[str]:

@@ -123,10 +123,11 @@ class Service:
     def data_volumes(self) -> list[Volume]:
         """Its volumes, except for mounted code and the anonymous volumes inside that, such as /app/node_modules."""
         context = (self.build or {}).get("context")
-        code = [each for each in self.volumes if each.kind == "bind" and (each.source == context or _has_code(each))]
-        inside_code = tuple(f"{each.target}/" for each in code)
-        others = [each for each in self.volumes if each not in code]
-        return [each for each in others if each.source or not each.target.startswith(inside_code)]
+        binds = [volume for volume in self.volumes if volume.kind == "bind"]
+        code = [bind for bind in binds if bind.source == context or _has_code(bind)]
+        code_directories = tuple(f"{bind.target}/" for bind in code)
+        code += [volume for volume in self.volumes if not volume.source and volume.target.startswith(code_directories)]
+        return [volume for volume in self.volumes if volume not in code]
 
 
 def _has_code(volume: Volume) -> bool:
@@ -226,37 +227,56 @@ def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
             published, target, protocol = entry.get("published"), entry["target"], entry.get("protocol")
         else:  # [[ADDRESS:]HOST-PORT:]CONTAINER-PORT[/PROTOCOL]
             mapping, _, protocol = str(entry).partition("/")
-            *_, published, target = f":{mapping}".split(":")  # the added colon makes a missing host port ""
+            host_side, _, target = mapping.rpartition(":")
+            _, _, published = host_side.rpartition(":")
         if (protocol or "tcp") == "tcp":
-            first, _, last = str(target).partition("-")
-            if not all(end.isdecimal() and 0 < int(end) < 65536 for end in (first, last or first)):
-                raise BadInput(f"{target!r} in 'ports' or 'expose' is not a valid port")
             host_port = int(str(published)) if str(published).isdecimal() else None
-            for port in range(int(first), int(last or first) + 1):
+            for port in _port_range(target):
                 yield host_port, port
+
+
+def _port_range(value: int | str) -> range:
+    """Parses a port, or a range such as "7000-7005"."""
+    first, _, last = str(value).partition("-")
+    last = last or first
+    if not all(end.isdecimal() and 0 < int(end) < 65536 for end in (first, last)):
+        raise BadInput(f"{value!r} in 'ports' or 'expose' is not a valid port")
+    return range(int(first), int(last) + 1)
 
 
 def _volumes(config: Config) -> Iterator[Volume]:
     for entry in config.get("volumes", ()):
-        if isinstance(entry, str):  # [SOURCE:]TARGET[:OPTIONS]
-            source, target, *modes = entry.split(":") if ":" in entry else ("", entry)
-            options = ",".join(modes).split(",")
-            kind: Literal["volume", "bind"] = "bind" if source.startswith("/") else "volume"
-            read_only, relabel, no_copy = "ro" in options, "z" in options or "Z" in options, "nocopy" in options
-        elif entry["type"] in ("bind", "volume"):
-            _check_keys(entry.get("volume"), ("nocopy",), "volumes.volume.")
-            kind, source, target = entry["type"], entry.get("source", ""), entry["target"]
-            read_only = bool(entry.get("read_only"))
-            relabel = (entry.get("bind") or {}).get("selinux") in ("z", "Z")
-            no_copy = bool((entry.get("volume") or {}).get("nocopy"))
+        if isinstance(entry, str):
+            volume = _parse_short_volume(entry)
         elif entry["type"] == "tmpfs":  # it is a host option
             continue
         else:
-            raise BadInput(f"'volumes' of type {entry['type']} are not supported")
-        if kind == "bind":
-            _check_no_socket("volumes", source, is_copied=relabel or not read_only)
-            source = os.path.realpath(source)
-        yield Volume(kind, source, os.path.normpath(target), read_only, relabel, no_copy)
+            volume = _parse_long_volume(entry)
+        if volume.kind == "bind":
+            _check_no_socket("volumes", volume.source, is_copied=volume.copied)
+            volume = replace(volume, source=os.path.realpath(volume.source))
+        yield replace(volume, target=os.path.normpath(volume.target))
+
+
+def _parse_short_volume(entry: str) -> Volume:
+    """Parses [SOURCE:]TARGET[:OPTIONS]."""
+    if ":" not in entry:
+        return Volume("volume", source="", target=entry)
+    source, target, *modes = entry.split(":")
+    options = ",".join(modes).split(",")
+    kind: Literal["volume", "bind"] = "bind" if source.startswith("/") else "volume"
+    relabel = "z" in options or "Z" in options
+    return Volume(kind, source, target, read_only="ro" in options, relabel=relabel, no_copy="nocopy" in options)
+
+
+def _parse_long_volume(entry: Config) -> Volume:
+    if entry["type"] not in ("bind", "volume"):
+        raise BadInput(f"'volumes' of type {entry['type']} are not supported")
+    _check_keys(entry.get("volume"), ("nocopy",), "volumes.volume.")
+    read_only = bool(entry.get("read_only"))
+    relabel = (entry.get("bind") or {}).get("selinux") in ("z", "Z")
+    no_copy = bool((entry.get("volume") or {}).get("nocopy"))
+    return Volume(entry["type"], entry.get("source", ""), entry["target"], read_only, relabel, no_copy)
 
 
 def _check_no_socket(key: str, source: str, *, is_copied: bool = False) -> None:

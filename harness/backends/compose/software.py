@@ -69,7 +69,7 @@ _TOOL: Final = re.compile(
     r"flower|certbot|watchtower|autoheal|ngrok)\b"
 )
 _TOOL_VENDORS: Final = ("grafana", "prom", "jaegertracing", "otel", "openzipkin")
-_TIER_NAME: Final = re.compile(
+_INTERNAL_NAME: Final = re.compile(
     r"\b(controller|arbiter|witness|config|cfg|configsvr|keeper|sentinel|work(?:er)?|monitor|\w*storage|datanode)\b"
 )
 _FRONT_NAME: Final = re.compile(r"\b(frontend|gateway)\b")
@@ -114,7 +114,7 @@ def program(service: Service) -> tuple[str, ...]:
 def _main_command(service: Service) -> list[str]:
     """Returns the words of a service's command. Of a shell script, it takes the last command that does not wait."""
     commands = [command.split() for command in re.split(r";|&&|\s&\s", " ".join(arguments(service)))]
-    return next((each for each in reversed(commands) if each and each[0] not in _WAITING), commands[0])
+    return next((command for command in reversed(commands) if command and command[0] not in _WAITING), commands[0])
 
 
 def _starts_shell(word: str) -> bool:
@@ -122,15 +122,18 @@ def _starts_shell(word: str) -> bool:
 
 
 def settings(service: Service) -> Iterator[tuple[str, str]]:
-    """Yields the variables and command-line options as lower-case names and values."""
+    """Yields the variables and command-line options as lower-case names and values.
+
+    `run --id=1 --port 80` gives ("", "run"), ("--id", "1"), ("--port", "") and ("--port", "80")."""
     yield from ((key.lower(), value.lower()) for key, value in service.environment.items())
-    option = ""
+    option_awaiting_value = ""
     for word in map(str.lower, arguments(service)):
         if word.startswith("-"):
-            option, _, word = word.partition("=")
-        yield option, word.strip("'\";")
-        if word:  # otherwise the option's value is the next word
-            option = ""
+            option, _, value = word.partition("=")
+        else:
+            option, value = option_awaiting_value, word
+        yield option, value.strip("'\";")
+        option_awaiting_value = "" if value else option
 
 
 def _dockerfile(service: Service) -> str:
@@ -183,10 +186,10 @@ def recognise(service: Service) -> Software:
     """Returns the well-known server that a service runs. One image often holds several, so the command counts too."""
     flags = [word.lstrip("-") for word in arguments(service) if word in ("--sentinel", "--configsvr", "--shardsvr")]
     for source in (flags, words(" ".join(program(service)[:2])), image_words(service), words(service.name)):
-        if found := [KNOWN[word] for word in source if word in KNOWN]:
+        if matches := [KNOWN[word] for word in source if word in KNOWN]:
             # A store's name counts last: "redis-sentinel" is a sentinel, and "clickhouse-keeper" a keeper.
-            others = [software for software in found if software.tier != Tier.STORE]
-            return min(others or found, key=lambda software: software.tier)
+            non_stores = [software for software in matches if software.tier != Tier.STORE]
+            return min(non_stores, key=lambda software: software.tier, default=matches[0])
     return Software()
 
 
@@ -197,7 +200,7 @@ def identify(service: Service) -> Software:
         return Software("tool", Tier.TOOL)
     if software.tier not in (Tier.STORE, Tier.UNKNOWN):
         return software
-    if internal := _TIER_NAME.search(name) or _TIER_NAME.fullmatch(" ".join(configured_roles(service))):
+    if internal := _INTERNAL_NAME.search(name) or _INTERNAL_NAME.fullmatch(" ".join(configured_roles(service))):
         return KNOWN.get(internal[1], Software(internal[1], Tier.INTERNAL))
     if "mongos" in name.split():
         return KNOWN["mongos"]

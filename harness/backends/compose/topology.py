@@ -21,13 +21,28 @@ from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
 
 def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
-    """Describes the nodes. A node that serves clients has no client port if only its image could name one."""
-    in_file = {name: find_ports(project, name) for name in project.nodes}
-    ports = {name: replace(found, internal=found.internal | set(declared.peer)) for name, found in in_file.items()}
-    members = {role: [name for name in ports if project.roles[name] == role] for role in project.roles.values()}
+    """Describes the nodes. If neither the file nor the system names a node's client port, the node gets none."""
+    ports = {}
+    members: dict[str, list[str]] = {}
+    for name in project.nodes:
+        in_file = find_ports(project, name)
+        ports[name] = replace(in_file, internal=in_file.internal | set(declared.peer))
+        members.setdefault(project.roles[name], []).append(name)
     layout = _Layout(project, members, ports)
-    serving, is_certain = _serving_nodes(layout, declared.client)
-    return Topology([_describe_node(layout, name, declared, serving, is_certain) for name in project.roles])
+    serving = _serving_nodes(layout, declared.client)
+    return Topology([_describe_node(layout, name, declared, serving) for name in project.roles])
+
+
+class _Serving(NamedTuple):
+    """The nodes that clients connect to."""
+
+    nodes: list[str]
+    is_certain: bool
+
+
+class _ClientPort(NamedTuple):
+    number: int | None
+    is_certain: bool
 
 
 class _Evidence(IntEnum):
@@ -72,6 +87,9 @@ class _Layout:
             return Tier.INTERNAL
         return tier
 
+    def nodes_of(self, roles: Sequence[str]) -> list[str]:
+        return [name for role in roles for name in self.members[role]]
+
     def software(self, role: str) -> Software:
         return identify(self.project.services[self.members[role][0]])
 
@@ -95,57 +113,155 @@ class _Layout:
         )
 
 
-def _describe_node(
-    layout: _Layout, name: str, declared: DeclaredPorts, serving: Sequence[str], is_certain: bool
-) -> TopologyNode:
-    """Describes one node. `serving` are the nodes that clients connect to. `is_certain` is False if that is a guess."""
+def _evidence(ports: Ports, port: int) -> _Evidence:
+    if port in ports.listed:
+        return _Evidence.LISTED
+    return _Evidence.IMPLIED if port in ports.configured or port == ports.default else _Evidence.NONE
+
+
+def _serving_nodes(layout: _Layout, declared: Sequence[int]) -> _Serving:
+    if selected := [name for name, entry in layout.project.selected.items() if entry.clients]:
+        return _Serving(selected, is_certain=True)
+    roles = list(layout.members)
+    if len(roles) == 1:
+        return _Serving(layout.nodes_of(roles), is_certain=True)
+    for port in declared:
+        if roles_with_port := [role for role in roles if layout.evidence(role, port) != _Evidence.NONE]:
+            return _choose_by_port(layout, roles_with_port, port, declared)
+    if declared and layout.project.selected:  # the file has none of these ports, which rules out well-known software
+        unknown_roles = [role for role in roles if not layout.software(role).name]
+        if unknown_roles:
+            return _Serving(layout.nodes_of(unknown_roles), is_certain=False)
+    return _choose_by_rank(layout, roles, declared)
+
+
+def _choose_by_port(layout: _Layout, roles: Sequence[str], port: int, declared: Sequence[int]) -> _Serving:
+    """Chooses among roles that all seem to listen on `port`, one of the declared ports."""
+    listing_roles = [role for role in roles if layout.evidence(role, port) == _Evidence.LISTED]
+    likely_roles = [role for role in listing_roles if layout.tier(role) > Tier.INTERNAL]
+    if len(roles) == 1:
+        return _Serving(layout.nodes_of(roles), is_certain=bool(likely_roles))
+    if layout.project.selected and likely_roles:
+        return _Serving(layout.nodes_of(likely_roles), is_certain=False)
+    return _choose_by_rank(layout, roles, declared)
+
+
+def _choose_by_rank(layout: _Layout, roles: Sequence[str], declared: Sequence[int]) -> _Serving:
+    """Chooses an application's entry point, or else the best-ranked role and those that tie with it."""
     project = layout.project
-    role, serves = project.roles[name], name in serving
-    guessed, client_ports = [], []
-    if not project.selected.get(name, Selector(name)).role and not _is_one_kind(project, layout.members[role]):
-        guessed.append("role")
-    if serves and not is_certain:
-        guessed.append("clients")
-    if project.application and not (project.selected or serves) and project.application.may_be_outsider(name):
-        guessed.append("faults")  # it is uncertain whether the node should get any
+    entry_point = project.application.client_service(layout.nodes_of(roles)) if project.application else None
+    if entry_point is not None:
+        service, is_only_plausible = entry_point
+        return _Serving(layout.members[project.roles[service]], is_certain=is_only_plausible and not declared)
+    ranks = {role: layout.rank(role, bool(declared)) for role in roles}
+    best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
+    tied = [role for role in roles if ranks[role] == ranks[best] and layout.best_port(role) == layout.best_port(best)]
+    has_rival = any(_is_rival(layout, role, best) for role in roles if role != best)
+    return _Serving(layout.nodes_of(tied), is_certain=_uses_default_port(layout, best, declared) and not has_rival)
+
+
+def _is_rival(layout: _Layout, role: str, best: str) -> bool:
+    """Returns True if clients might call `role` instead: it has no lower tier, or seems to be the user's own API."""
+    if layout.tier(role) >= layout.tier(best):
+        return True
+    services = [layout.project.services[name] for name in layout.members[role]]
+    return any(service.build and service.published and not identify(service).name for service in services)
+
+
+def _uses_default_port(layout: _Layout, role: str, declared: Sequence[int]) -> bool:
+    """Returns True if a role runs a well-known server, and clients would connect to that server's default port."""
+    port = layout.best_port(role)
+    return bool(port) and layout.software(role).port in (declared or [port])
+
+
+def _describe_node(layout: _Layout, name: str, declared: DeclaredPorts, serving: _Serving) -> TopologyNode:
+    project = layout.project
+    role = project.roles[name]
+    serves = name in serving.nodes
+    port, is_port_certain = _node_port(layout, name, serves, declared.client)
     # Even without clients of its own, the node's status is polled through the client port of its role.
-    if any(project.roles[other] == role for other in serving):
-        port, is_known = _node_port(layout, name, serves, declared.client)
-        if port:
-            client_ports = list(dict.fromkeys([port, *declared.client]))
-        if serves and not is_known:
-            guessed.append("port")
-    sidecars = tuple(service.name for service in project.network_group(name)[1:])
+    role_serves = any(member in serving.nodes for member in layout.members[role])
+    client_ports = [port, *declared.client] if role_serves and port else []
+    is_guessed = {
+        "role": not _is_role_certain(layout, name),
+        "clients": serves and not serving.is_certain,
+        "faults": not serves and _may_be_outside_application(project, name),
+        "port": serves and not is_port_certain,
+    }
     needed = needs(project.services[name], project.services)
-    called = {project.roles[other] for other in needed if other in project.roles}
+    called_roles = {project.roles[other] for other in needed if other in project.roles}
     return TopologyNode(
         name,
         role,
         serves,
-        tuple(client_ports),
+        tuple(dict.fromkeys(client_ports)),
         declared.peer,
-        tuple(guessed),
-        sidecars=sidecars,
-        calls=tuple(sorted(called - {role})),
+        guessed=tuple(aspect for aspect in is_guessed if is_guessed[aspect]),
+        sidecars=tuple(service.name for service in project.services.values() if service.network_of == name),
+        calls=tuple(sorted(called_roles - {role})),
         stateless=project.is_stateless(name),
     )
 
 
-def _node_port(layout: _Layout, name: str, serves: bool, declared: Sequence[int]) -> tuple[int | None, bool]:
-    """Returns a node's client port, and whether it is certain. A port in `--services` comes first."""
-    pinned = {node: entry.port for node, entry in layout.project.selected.items() if entry.port}
-    if name in pinned:
-        return pinned[name], True
-    siblings = layout.members[layout.project.roles[name]]
-    # A node without clients is still polled, preferably at the port that --services gives the others of its role.
-    inherited = [] if serves else [pinned[other] for other in siblings if other in pinned]
-    return _client_port(layout.ports[name], [layout.ports[other] for other in siblings], [*inherited, *declared])
+def _is_role_certain(layout: _Layout, name: str) -> bool:
+    """Returns True if `--services` gives the role, or its members share a numbered name or a well-known image."""
+    project = layout.project
+    if name in project.selected and project.selected[name].role:
+        return True
+    role = project.roles[name]
+    if len({stem(member) for member in layout.members[role]}) == 1:
+        return True
+    images = {repository(project.services[member]) for member in layout.members[role]}
+    return len(images) == 1 and bool(layout.software(role).port)
 
 
-def _is_one_kind(project: Project, names: Sequence[str]) -> bool:
-    """Returns True for nodes with one numbered name, or with one image of a well-known server."""
-    images = {repository(project.services[name]) for name in names}
-    return len(set(map(stem, names))) == 1 or (len(images) == 1 and bool(identify(project.services[names[0]]).port))
+def _may_be_outside_application(project: Project, name: str) -> bool:
+    if project.application is None or project.selected:
+        return False
+    return project.application.may_be_outsider(name)
+
+
+def _node_port(layout: _Layout, name: str, serves: bool, declared: Sequence[int]) -> _ClientPort:
+    selected_ports = {node: entry.port for node, entry in layout.project.selected.items() if entry.port}
+    if name in selected_ports:
+        return _ClientPort(selected_ports[name], is_certain=True)
+    members = layout.members[layout.project.roles[name]]
+    requested = list(declared)
+    if not serves:  # the node is polled, preferably at the port that --services gives the others of its role
+        requested = [selected_ports[member] for member in members if member in selected_ports] + requested
+    siblings = [layout.ports[member] for member in members]
+    if requested:
+        return _match_requested_port(requested, layout.ports[name], siblings)
+    return _first_candidate([layout.ports[name], *siblings])
+
+
+def _first_candidate(ports_of_nodes: Sequence[Ports]) -> _ClientPort:
+    for ports in ports_of_nodes:
+        if ports.candidates:
+            best = ports.candidates[0]
+            is_confirmed = best in ports.listed or best == ports.default
+            return _ClientPort(best, is_certain=is_confirmed and not ports.ambiguous)
+    return _ClientPort(None, is_certain=False)
+
+
+def _match_requested_port(requested: Sequence[int], own: Ports, siblings: Sequence[Ports]) -> _ClientPort:
+    for port in requested:
+        if port in own.listed:
+            return _ClientPort(port, is_certain=True)
+    port = requested[0]
+    if port not in own.configured:
+        port = _counterpart(port, own, siblings) or port
+    return _ClientPort(port, is_certain=port in requested)
+
+
+def _counterpart(port: int, own: Ports, siblings: Sequence[Ports]) -> int | None:
+    """Returns what a node has in place of a sibling's port, such as 7002 for 7001, if the ports differ by node."""
+    for sibling in siblings:
+        for candidate in own.candidates:
+            is_comparable = port in sibling.configured or (port in sibling.listed and candidate in own.listed)
+            if is_comparable and _evidence(sibling, candidate) == _Evidence.NONE:
+                return candidate
+    return None
 
 
 def doubtful_nodes(project: Project, topology: Topology) -> set[str]:
@@ -162,102 +278,25 @@ def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology)
     """Returns `--services` entries, one for each node, that select this topology and leave no guess.
 
     They say no more than necessary, since a port would override a later change of `client_ports`."""
-    with_roles, with_clients, with_ports = {}, {}, {}
-    for node in topology:
-        entry = project.selected.get(node.name, Selector(node.name))
-        port = node.client_ports[0] if node.clients and node.client_ports else None
-        with_roles[node.name] = entry._replace(role=node.role) if "role" in node.guessed else entry
-        with_clients[node.name] = with_roles[node.name]._replace(clients=node.clients)
-        with_ports[node.name] = with_clients[node.name]._replace(port=port)
-    for entries in (with_roles, with_clients, with_ports):  # each says more; take the first that is enough, or the last
+
+    def suffice(entries: Mapping[str, Selector]) -> bool:
         inferred = infer_topology(replace(project, selected=entries), declared)
-        if _connections(inferred) == _connections(topology) and not any(node.connection_guessed for node in inferred):
-            break
+        has_guess = any(node.connection_guessed for node in inferred)
+        return _connections(inferred) == _connections(topology) and not has_guess
+
+    entries = {node.name: project.selected.get(node.name, Selector(node.name)) for node in topology}
+    for node in topology:
+        if "role" in node.guessed:
+            entries[node.name] = entries[node.name]._replace(role=node.role)
+    if not suffice(entries):
+        entries = {node.name: entries[node.name]._replace(clients=node.clients) for node in topology}
+        if not suffice(entries):
+            for node in topology:
+                port = node.client_ports[0] if node.clients and node.client_ports else None
+                entries[node.name] = entries[node.name]._replace(port=port)
     return [*map(str, entries.values()), *(f"-{name}" for name in project.excluded)]
 
 
 def _connections(topology: Topology) -> list[tuple[bool, Sequence[int]]]:
     """Returns for each node whether clients connect to it, and its first client port if it has one."""
     return [(node.clients, node.client_ports[:1]) for node in topology]
-
-
-def _serving_nodes(layout: _Layout, declared: Sequence[int]) -> tuple[list[str], bool]:
-    """Returns the nodes that clients connect to, and whether that is certain."""
-    if selected := [name for name, choice in layout.project.selected.items() if choice.clients]:
-        return selected, True
-    roles, is_certain = _serving_roles(layout, declared)
-    return [name for role in roles for name in layout.members[role]], is_certain
-
-
-def _serving_roles(layout: _Layout, declared: Sequence[int]) -> tuple[list[str], bool]:
-    """Returns the roles that clients connect to, and whether the file and the system leave no doubt about it."""
-    roles, has_selection = list(layout.members), bool(layout.project.selected)
-    if len(roles) == 1:
-        return roles, True
-    for port in declared:
-        with_port = [role for role in roles if layout.evidence(role, port) != _Evidence.NONE]
-        if not with_port:
-            continue
-        not_internal = [role for role in with_port if layout.tier(role) > Tier.INTERNAL]
-        clearly_serving = [role for role in not_internal if layout.evidence(role, port) == _Evidence.LISTED]
-        if len(with_port) == 1:
-            return with_port, bool(clearly_serving)
-        if has_selection and clearly_serving:
-            return clearly_serving, False
-        return _best_ranked_roles(layout, with_port, declared)
-    if declared and has_selection:  # the file has none of these ports, so only well-known software can be ruled out
-        unknown = [role for role in roles if not layout.software(role).name]
-        if unknown:
-            return unknown, False
-    return _best_ranked_roles(layout, roles, declared)
-
-
-def _best_ranked_roles(layout: _Layout, roles: Sequence[str], declared: Sequence[int]) -> tuple[list[str], bool]:
-    """Returns the best role and its equals. Only a well-known server that outranks every other role is certain."""
-    project, nodes = layout.project, [name for role in roles for name in layout.members[role]]
-    choice = project.application.client_service(nodes) if project.application else None
-    if choice is not None:
-        service, is_only_plausible = choice
-        return [project.roles[service]], is_only_plausible and not declared
-    ranks = {role: layout.rank(role, bool(declared)) for role in roles}
-    best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
-    port, usual_port = layout.best_port(best), layout.software(best).port
-    serving = [role for role in roles if ranks[role] == ranks[best] and layout.best_port(role) == port]
-    is_well_known = (usual_port in declared) if declared else (usual_port == port)
-    outranks_others = all(layout.tier(role) < layout.tier(best) for role in roles if role != best)
-    others = [project.services[name] for name in nodes if project.roles[name] not in serving]
-    # An unknown service that the file builds and publishes may be what clients really call.
-    may_be_application = any(each.build and each.published and not identify(each).name for each in others)
-    return serving, is_well_known and bool(port) and outranks_others and not may_be_application
-
-
-def _evidence(ports: Ports, port: int) -> _Evidence:
-    if port in ports.listed:
-        return _Evidence.LISTED
-    return _Evidence.IMPLIED if port in ports.configured or port == ports.default else _Evidence.NONE
-
-
-def _client_port(own: Ports, siblings: Sequence[Ports], declared: Sequence[int]) -> tuple[int | None, bool]:
-    """Returns a node's client port, and whether it is certain. `siblings` are all nodes of its role."""
-    if not declared:  # take the node's best candidate, or else a sibling's
-        source = next((other for other in (own, *siblings) if other.candidates), own)
-        port = next(iter(source.candidates), None)
-        return port, port is not None and port in (*source.listed, source.default) and not source.ambiguous
-    if listed := [port for port in declared if port in own.listed]:
-        return listed[0], True
-    if declared[0] in own.configured:
-        return declared[0], True
-    counterpart = _counterpart(declared[0], own, siblings)
-    if counterpart is None:
-        return declared[0], True
-    return counterpart, counterpart in declared
-
-
-def _counterpart(port: int, own: Ports, siblings: Sequence[Ports]) -> int | None:
-    """Returns what a node has in place of a sibling's port, such as 7002 for 7001, if the ports differ by node."""
-    for sibling in siblings:
-        for candidate in own.candidates:
-            is_comparable = port in sibling.configured or (port in sibling.listed and candidate in own.listed)
-            if is_comparable and _evidence(sibling, candidate) == _Evidence.NONE:
-                return candidate
-    return None
