@@ -33,6 +33,21 @@ def _announce_build(line: str) -> None:
         logging.getLogger("raftstorm").warning("node image: %s", line)
 
 
+def _check_options(options: Mapping[str, Any], system: System) -> None:
+    if options["compose"] is None:
+        raise BadInput("--cluster compose needs a compose file: add --compose FILE.")
+    for option in ("server", "node-source", "bug", "drift"):
+        if options[option]:
+            raise BadInput(f"--compose runs images unmodified, so it cannot be combined with --{option}.")
+    if traits(system).needs_install:
+        raise BadInput(
+            f"--system {options['system']} relies on its own server configuration: "
+            "write a client for your cluster, starting with `raftstorm init --compose FILE`."
+        )
+    if traits(system).source_directory is not None:
+        raise BadInput("--compose needs a client for your servers: add --system NAME or --system FILE.py.")
+
+
 class ComposeBackend(DockerBackend):
     name = "compose"
     accepts = (*DockerBackend.accepts, "compose", "compose-override", "block-outbound", "services")
@@ -41,18 +56,7 @@ class ComposeBackend(DockerBackend):
 
     def __init__(self, options: Mapping[str, Any], system: System) -> None:
         super().__init__(options, system)
-        if options["compose"] is None:
-            raise BadInput("--cluster compose needs a compose file: add --compose FILE.")
-        for option in ("server", "node-source", "bug", "drift"):
-            if options[option]:
-                raise BadInput(f"--compose runs images unmodified, so it cannot be combined with --{option}.")
-        if traits(system).needs_install:
-            raise BadInput(
-                f"--system {options['system']} relies on its own server configuration: "
-                "write a client for your cluster, starting with `raftstorm init --compose FILE`."
-            )
-        if traits(system).source_directory is not None:
-            raise BadInput("--compose needs a client for your servers: add --system NAME or --system FILE.py.")
+        _check_options(options, system)
         self.project = project = read_project(
             options["compose"],
             options["services"],
@@ -112,18 +116,18 @@ class ComposeBackend(DockerBackend):
         if not traits(self.system).client_only:  # other systems reconfigure and start a joining server themselves
             reasons["membership"] = "it needs a client with members(), remove_member() and add_member()"
         limitations = {name: Limitation(_SUBJECT, reason) for name, reason in reasons.items()}
-        # Testing for `_propagation_problem` starts a container. So do it now only if the run may use any fault that is
+        # The test of disk sharing starts a container. So do it now only if the run may use any fault that is
         # available: with --interactive (the option "steered"), or with --nemesis all.
         may_use_any_fault = self.options["steered"] or "all" in self.options["nemesis"]
         disks = DISK_CAPABILITIES.difference(limitations, self.unavailable())
         if may_use_any_fault and disks:
             with suppress(CannotRun):  # creating the cluster reports it
-                if problem := self._propagation_problem:
+                if problem := self._disk_sharing_problem:
                     limitations |= dict.fromkeys(disks, Limitation(_SUBJECT, problem, here=True))
         return limitations
 
     @cached_property
-    def _propagation_problem(self) -> str | None:
+    def _disk_sharing_problem(self) -> str | None:
         """Why a holder cannot share its faulty disk with the service's container, if it cannot. Raises CannotRun."""
         from raftstorm.harness.backends.docker.engine import connect
         from raftstorm.harness.backends.docker.image import ensure
@@ -135,8 +139,8 @@ class ComposeBackend(DockerBackend):
 
     def _prepare_holders(self, spec: ClusterSpec, note: Callable[[str], None]) -> str:
         image = self._prepare_engine(spec, (), note)
-        if spec.faulty_disks and self._propagation_problem:
-            raise CannotRun(f"{_SUBJECT} cannot do power or disk faults here: {self._propagation_problem}.")
+        if spec.faulty_disks and self._disk_sharing_problem:
+            raise CannotRun(f"{_SUBJECT} cannot do power or disk faults here: {self._disk_sharing_problem}.")
         return image
 
     def _image_volumes(self, name: str) -> list[str] | None:
@@ -190,16 +194,16 @@ def upgradable_nodes(project: Project, topology: Topology, image: str) -> list[s
 
     Raises BadInput if that is ambiguous: a proxy must not be "upgraded" to the database behind it."""
     services = [project.services[name] for name in project.nodes]
-    if named := [each.name for each in services if each.image and _short_name(each.image) == _short_name(image)]:
+    if named := [node.name for node in services if node.image and _short_name(node.image) == _short_name(image)]:
         return named
-    sources = {each.name: each.image or repr(each.build) for each in services}
-    of_replicas = {source for name, source in sources.items() if name not in topology.supporting_nodes}
-    if len(of_replicas) > 1:
+    sources = {node.name: node.image or repr(node.build) for node in services}
+    replica_sources = {source for name, source in sources.items() if name not in topology.supporting_nodes}
+    if len(replica_sources) > 1:
         raise BadInput(
             f"The nodes in {project.path} run several images, and none is named like {image}: tag it with the name of "
             "the image that it replaces."
         )
-    return [name for name, source in sources.items() if source in of_replicas]
+    return [name for name, source in sources.items() if source in replica_sources]
 
 
 def _short_name(image: str) -> str:

@@ -2,13 +2,14 @@
 
 Each node is two containers. The *holder* runs raftstorm's node image, owns the network and process namespaces, and
 executes the faults. The service's own container joins those namespaces, so its image needs no tools. A *supporting*
-service gets no faults, and is an ordinary container. A *closed* service may not connect to anything outside the stack.
+service gets no faults, and is an ordinary container.
 """
 
 from __future__ import annotations
 
 import asyncio
 import logging
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -23,6 +24,7 @@ from raftstorm.harness.backends.compose.client_service import ComposeClientServi
 from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec
 from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
 from raftstorm.harness.backends.compose.observation import LONG_TIMEOUT_S, Observer
+from raftstorm.harness.backends.compose.port_plan import PortPlan
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import find_jobs, may_be_job
@@ -31,17 +33,17 @@ from raftstorm.harness.backends.compose.sidecars import ProcessesWithSidecars
 from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
 from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, MARK_SEEDED, SYNC_DISK, Volumes
-from raftstorm.harness.backends.docker.cluster import SSH_PORT, DockerCluster, NodeSpec, image_record
+from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, image_record
 from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import BadInput, CannotRun, HelperFailed
+from raftstorm.harness.errors import CannotRun, HelperFailed
 from raftstorm.harness.plugins.backend import ClientProbe, StartHook
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts
 from raftstorm.harness.plugins.system import System, Traits
-from raftstorm.harness.plugins.topology import Topology, TopologyNode
+from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.shell.assertion_files import output_environment
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
 from raftstorm.harness.shell.server import run_checked
@@ -50,16 +52,13 @@ from raftstorm.harness.world import World
 
 log = logging.getLogger("raftstorm")
 
-MAX_PUBLISHED_PORTS: Final = 32
-"""The limit per service. The engine starts a proxy process for each published port."""
-MAX_CANDIDATE_PORTS: Final = 8
 _HOLDER_CAPABILITIES: Final = ("KILL", "CHOWN", "FOWNER", "FSETID", "DAC_OVERRIDE", "SYS_PTRACE")
 """The holder inspects and signals processes, and copies files, that belong to other users."""
 _REMOVE_DATA: Final = '[ ! -d "$0" ] || { find "$0" -mindepth 1 -delete && sync "$0"; }'
 """Empties the directory that is given as $0, if it exists."""
 _HOST_NAMES: Final = ("localhost", "127.0.0.1", "host.docker.internal")
 
-_LONG_RUNNING: Final[dict[str, set[str]]] = {}
+_LONG_RUNNING: Final[dict[str, set[str]]] = defaultdict(set)
 """For each compose file, the services that an earlier run of this process waited for in vain. They are not jobs."""
 
 
@@ -106,23 +105,15 @@ class ComposeCluster(DockerCluster):
         )
         self._diskless = project.diskless_nodes(traits.data_directory, self._image_volumes)
         self._containers: dict[str, ServiceContainer] = {}
-        connected = [each for name, each in project.services.items() if name != project.client and not each.offline]
-        self._closed = [each.name for each in connected if not each.network_of and (block_outbound or each.internal)]
-        """The names of the closed services. One that shares another's network follows that one, and is not listed."""
-        self._open = [each for each in connected if (each.network_of or each.name) not in self._closed]
-        """The services that can reach the outside."""
-        self._holders: dict[str, ServiceContainer] = {}
-        """The holders of the closed services. A supporting service has a holder only if it is closed."""
+        self._firewalled = outbound.services_to_block(project, block_all=block_outbound)
+        """The services that may not connect to anything outside the stack."""
+        self._firewall_holders: dict[str, ServiceContainer] = {}
+        """The holders that enforce this. A supporting service gets a holder for that purpose alone."""
         self._client_containers: list[ServiceContainer] = []
         self._recreating = {name: asyncio.Lock() for name in project.services}
         self._failed_logs: dict[str, bytes] | None = None
         """The logs after a failed start, which removes the containers."""
-        self._main_ports = {node.name: self._main_port(node) for node in self._topology}
-        """For each node, but no supporting service, the container port that clients connect to."""
-        self._candidates: dict[str, list[int]] = {}
-        """By node, the ports on which to try the client. It is empty if the user has said where clients connect."""
-        if probe is not None and not any(entry.clients for entry in project.selected.values()):
-            self._candidates = {node.name: self._candidate_ports(node) for node in self._topology}
+        self._port_plan = PortPlan(project, self._topology, service_images, declared, can_probe=probe is not None)
 
     def images(self) -> dict[str, dict[str, Any]]:
         used = {name: image_record(self._project.services[name].image, image) for name, image in self._images.items()}
@@ -180,7 +171,7 @@ class ComposeCluster(DockerCluster):
                 )
 
     async def down(self) -> None:
-        holders, self._holders = self._holders, {}
+        holders, self._firewall_holders = self._firewall_holders, {}
         try:
             await gather_all([self._report_blocked(name, holder) for name, holder in holders.items()])
         finally:
@@ -205,12 +196,13 @@ class ComposeCluster(DockerCluster):
             await holder.create(self._connect_to_network(name, spec), self._labels)
             await holder.start()
         await outbound.block(holder)
-        self._holders[name] = holder
+        self._firewall_holders[name] = holder
 
     async def _up(self) -> None:
-        self._describe()
-        await super()._up()
-        await gather_all([self._block_outbound(name) for name in self._closed])
+        for notice in self._startup_notices():
+            self._notify(notice)
+        await super()._up()  # creates the network and the holders, from `_address_pools`, `_endpoint` and `_node_spec`
+        await gather_all([self._block_outbound(name) for name in self._firewalled])
         await self._prepare_launcher()
         await self._create_containers()
         client = ComposeClientService(self.client.api, self._create_client) if self._project.client else None
@@ -222,10 +214,10 @@ class ComposeCluster(DockerCluster):
             self._failed_logs = await self.container_logs()
             raise
         for name in self._project.supporting:
-            inspected = await in_thread(wait_published, self.client, self._network_owner(name))
+            inspected = await in_thread(wait_published, self.client, self._network_container(name))
             self._add_routes(inspected, self._aliases(name))
         self._routes.update(dict(self._host_port_routes()))
-        self._nodes = tuple(await gather_all([self._with_supporting_ports(node) for node in nodes.values()]))
+        self._nodes = tuple(await gather_all([self._with_listening_ports(node) for node in nodes.values()]))
 
     async def _create_containers(self) -> None:
         """Fills the volumes, and creates the container of each service except the client program."""
@@ -242,41 +234,47 @@ class ComposeCluster(DockerCluster):
         await gather_all([self._create(name) for name in self._containers])
 
     async def _start_services(self, nodes: Mapping[str, Node]) -> None:
-        """Starts the services, and meanwhile checks the guesses: a wrong one may be why a node never becomes ready."""
-        project, timeout_s = self._project, max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
-        long_running = _LONG_RUNNING.setdefault(str(project.path), set())
-        # How long to wait for each job: briefly for a service that may be one, and longer for one that certainly is.
-        undecided = [name for name in project.supporting if name not in long_running]
-        job_timeouts_s = {name: LONG_TIMEOUT_S for name in undecided if may_be_job(name, project.services, nodes)}
-        job_timeouts_s |= {name: timeout_s for name in project.supporting if name in find_jobs(project.services)}
-        doubtful = doubtful_nodes(project, self._topology) if self._probe else set()
-        may_finish = {name for name in doubtful if not project.services[name].restart_policy.on_success}
+        """Starts the services, and meanwhile checks the topology: a wrong guess may be why a node is never ready."""
+        timeout_s = max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
         startup = Startup(
             self._containers,
             nodes,
             timeout_s,
             self._on_start,
-            jobs=job_timeouts_s,
-            doubtful=may_finish,
+            jobs=self._job_timeouts_s(timeout_s),
+            doubtful=self._nodes_that_may_be_jobs(),
             notify=self._notify,
         )
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(startup.run())
                 if self._probe is not None:
-                    # The address of a closed supporting service is that of its holder.
-                    holders = {name: self._holders[name] for name in self._closed if name not in nodes}
-                    containers = self._containers | holders
-                    observer = Observer(project, self._topology, containers, nodes, self._candidates, self._probe)
-                    tasks.create_task(observer.check(startup))
+                    tasks.create_task(self._observer(nodes, self._probe).check(startup))
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        long_running.update(startup.still_running)  # later runs of this process do not wait for these
+        _LONG_RUNNING[str(self._project.path)].update(startup.still_running)
 
-    async def _with_supporting_ports(self, node: Node) -> Node:
-        """For a node of a role without clients, notes which of its ports in the file it really listens on.
+    def _job_timeouts_s(self, startup_timeout_s: float) -> dict[str, float]:
+        """Returns how long to wait for each supporting service that is expected to exit."""
+        project = self._project
+        undecided = [name for name in project.supporting if name not in _LONG_RUNNING[str(project.path)]]
+        possible_jobs = [name for name in undecided if may_be_job(name, project.services, project.nodes)]
+        certain_jobs = [name for name in project.supporting if name in find_jobs(project.services)]
+        return dict.fromkeys(possible_jobs, LONG_TIMEOUT_S) | dict.fromkeys(certain_jobs, startup_timeout_s)
 
-        A restart of the node then waits for those ports."""
+    def _nodes_that_may_be_jobs(self) -> set[str]:
+        doubtful = doubtful_nodes(self._project, self._topology) if self._probe else set()
+        return {name for name in doubtful if not self._project.services[name].restart_policy.on_success}
+
+    def _observer(self, nodes: Mapping[str, Node], probe: ClientProbe) -> Observer:
+        # The observer reads the addresses of supporting services, and a firewalled one has that of its holder.
+        containers = self._containers | {
+            name: self._firewall_holders[name] for name in self._firewalled if name not in nodes
+        }
+        return Observer(self._project, self._topology, containers, nodes, self._port_plan.candidates, probe)
+
+    async def _with_listening_ports(self, node: Node) -> Node:
+        """Records the ports that a restart must wait for, if the node's role serves no clients."""
         if node.name not in self._topology.supporting_nodes:
             return node
         in_file = find_ports(self._project, node.name)
@@ -287,7 +285,7 @@ class ComposeCluster(DockerCluster):
 
     async def _prepare_launcher(self) -> None:
         """Prepares the launcher that skews the services' clocks (server_process.py), or disables clock skew."""
-        if not self._skewed:
+        if not self._can_skew_clocks:
             return
         holder_image = await in_thread(lambda: self.client.images.get(self._image).attrs)
         service_images = {name: self._images[name] for name in self._project.nodes}
@@ -299,7 +297,7 @@ class ComposeCluster(DockerCluster):
             )
 
     @property
-    def _skewed(self) -> bool:
+    def _can_skew_clocks(self) -> bool:
         return all(node.layout.clock_skew for node in self.nodes)
 
     def _clock_volume(self, name: str) -> Mount:
@@ -312,43 +310,39 @@ class ComposeCluster(DockerCluster):
         container = self._containers[node.name]
         return ContainerServer(
             container,
-            self._skewed,
+            self._can_skew_clocks,
             self._upgrade,
             partial(self._recreate, node.name),
             partial(self._remove_data, node.name),
         )
 
-    def _describe(self) -> None:
+    def _startup_notices(self) -> Iterator[str]:
         project = self._project
         supporting = f"; supporting services: {', '.join(project.supporting)}" if project.supporting else ""
-        self._notify(f"nodes: {', '.join(project.nodes)}{supporting}")
-        is_guess = any(node.connection_guessed for node in self._topology)
-        if is_guess or not all(node.clients for node in self._topology):
-            addresses = ", ".join(f"{name}:{self._main_ports[name]}" for name in self._topology.client_nodes)
-            self._notify(f"clients connect to {addresses}{' (a guess, to be checked)' if is_guess else ''}")
-        pinned = {entry.port for entry in project.selected.values() if entry.port}
-        declared = self._traits.client_ports
-        if pinned and declared and pinned.isdisjoint(declared):
-            self._notify(f"warning: the port {min(pinned)} in `services` overrides {declared[0]} in `client_ports`")
+        yield f"nodes: {', '.join(project.nodes)}{supporting}"
+        yield from self._client_notices()
         for name in sorted(project.others.keys() - project.services.keys()):
-            self._notify(f"{name} is {project.others[name]}")
-        self._describe_outside()
-        if self._faulty_disks and self._diskless:
-            self._notify(f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}")
-        if project.unset_variables:
-            self._notify(f"warning: {project.path} uses unset variables: {', '.join(project.unset_variables)}")
-        if copied := sorted({path for name in project.services for path in self._volumes.copied_directories(name)}):
-            self._notify(f"services start with private copies of {', '.join(copied)}")
-
-    def _describe_outside(self) -> None:
-        project = self._project
+            yield f"{name} is {project.others[name]}"  # such as "left out by --services"
         if override := project.unread_override:
-            self._notify(f"warning: {override} is not read, unlike under Compose: add --compose-override {override}")
-        if hosts := outbound.outside_hosts(self._open, project.host_names):
-            self._notify(f"warning: services can reach {outbound.format_hosts(hosts)}: --block-outbound prevents that")
-        closed = [each for each in project.services.values() if (each.network_of or each.name) in self._closed]
-        if hosts := outbound.outside_hosts(closed, project.host_names):
-            self._notify(f"outside hosts that are blocked: {outbound.format_hosts(hosts)}")
+            yield f"warning: {override} is not read, unlike under Compose: add --compose-override {override}"
+        yield from outbound.notices(project, self._firewalled)
+        if self._faulty_disks and self._diskless:
+            yield f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}"
+        if project.unset_variables:
+            yield f"warning: {project.path} uses unset variables: {', '.join(project.unset_variables)}"
+        if copied := sorted({path for name in project.services for path in self._volumes.copied_directories(name)}):
+            yield f"services start with private copies of {', '.join(copied)}"
+
+    def _client_notices(self) -> Iterator[str]:
+        addresses = ", ".join(f"{name}:{self._port_plan.main[name]}" for name in self._topology.client_nodes)
+        if any(node.connection_guessed for node in self._topology):
+            yield f"clients connect to {addresses} (a guess, to be checked)"
+        elif not all(node.clients for node in self._topology):
+            yield f"clients connect to {addresses}"
+        selected = {entry.port for entry in self._project.selected.values() if entry.port}
+        declared = self._traits.client_ports
+        if selected and declared and selected.isdisjoint(declared):
+            yield f"warning: the port {min(selected)} in `services` overrides {declared[0]} in `client_ports`"
 
     def _address_pools(self) -> IPAMConfig | None:
         if (subnet := self._project.subnet) is None:
@@ -362,7 +356,7 @@ class ComposeCluster(DockerCluster):
         return super()._endpoint(name, aliases) | static
 
     def _node_spec(self, name: str) -> NodeSpec:
-        service, port = self._project.services[name], self._main_ports[name]
+        service, port = self._project.services[name], self._port_plan.main[name]
         mounts = [self._assertions_volume(name)]
         if self._clocks.method:
             mounts.append(self._clock_volume(name))
@@ -383,7 +377,7 @@ class ComposeCluster(DockerCluster):
             hostname=service.hostname,
             aliases=self._aliases(name),
             layout=layout,
-            client_ports=self._client_ports(name),
+            client_ports=self._port_plan.published(name),
             mounts=mounts,
             capabilities=_HOLDER_CAPABILITIES,
             host_options=service.network_options,
@@ -397,13 +391,13 @@ class ComposeCluster(DockerCluster):
     def _service_spec(self, name: str) -> ContainerSpec:
         """Assembles the entrypoint, environment, mounts and namespaces of a service's container."""
         service = self._containers[name].service
-        spec = container_spec(service, self._containers[name].image, self._volumes.mounts(name, on_disk=True))
+        spec = container_spec(service, self._containers[name].image, self._volumes.mounts(name))
         if name in self._project.nodes:
             holder = f"container:{self._resource_name(name)}"
             spec.host_options |= {"network_mode": holder, "pid_mode": holder, "init": False}
             spec.environment |= output_environment(IMAGE)
             spec.mounts.append(self._assertions_volume(name))
-            if self._skewed:
+            if self._can_skew_clocks:
                 spec.argv = list(server_process.PLACEHOLDER_COMMAND)
                 spec.mounts.append(self._clock_volume(name))
             return spec
@@ -412,19 +406,19 @@ class ComposeCluster(DockerCluster):
         if service.offline:
             spec.host_options["network_mode"] = "none"
             return spec
-        if service.network_of or name in self._closed:
-            spec.host_options["network_mode"] = f"container:{self._network_owner(service.network_of or name)}"
+        if service.network_of or name in self._firewalled:
+            spec.host_options["network_mode"] = f"container:{self._network_container(service.network_of or name)}"
             return spec
         return self._connect_to_network(name, spec)
 
-    def _network_owner(self, name: str) -> str:
+    def _network_container(self, name: str) -> str:
         """Returns the name of the container that has a service's address and ports."""
-        has_holder = name in self._project.nodes or name in self._closed
+        has_holder = name in self._project.nodes or name in self._firewalled
         return self._resource_name(name) if has_holder else self._containers[name].name
 
     def _connect_to_network(self, name: str, spec: ContainerSpec) -> ContainerSpec:
         """Adds the address, names and ports of a supporting service to `spec`, and returns it."""
-        service, ports = self._project.services[name], self._client_ports(name)
+        service, ports = self._project.services[name], self._port_plan.published(name)
         spec.host_options |= {
             **service.network_options,
             "sysctls": {**spec.host_options.get("sysctls", {}), **service.network_options.get("sysctls", {})},
@@ -440,7 +434,7 @@ class ComposeCluster(DockerCluster):
         if self._volumes.needs_seeding(name) or (self._faulty_disks and name in self._project.nodes):
             service, image = self._project.services[name], self._images[name]
             seed = ServiceContainer(self.client, self._resource_name(f"{name}.seed"), service, image)
-            mounts = self._volumes.mounts(name, on_disk=False)
+            mounts = self._volumes.seed_mounts(name)
             spec = ContainerSpec(argv=["unused"], environment={}, mounts=mounts, host_options={"network_mode": "none"})
             await seed.create(spec, self._labels)
             await seed.call("copy files to", partial(self._volumes.copy_directories, self.client, name, seed.name))
@@ -458,7 +452,7 @@ class ComposeCluster(DockerCluster):
         name = str(self._project.client)
         service, image = self._project.services[name], self._images[name]
         container = ServiceContainer(self.client, self._resource_name(f"{name}.client{group}"), service, image)
-        spec = container_spec(service, image, self._volumes.mounts(name, on_disk=True))
+        spec = container_spec(service, image, self._volumes.mounts(name))
         spec.attached = True
         spec.host_options |= {**service.network_options, "network_mode": self._network}
         spec.create_options |= {"stdin_open": True, "tty": False}
@@ -493,46 +487,6 @@ class ComposeCluster(DockerCluster):
 
     def _aliases(self, name: str) -> list[str]:
         return [alias for service in self._project.network_group(name) for alias in service.aliases]
-
-    def _main_port(self, node: TopologyNode) -> int:
-        """Returns the container port behind `Node.port`, which is SSH_PORT if no client connects. Raises BadInput."""
-        if SSH_PORT in self._project.services[node.name].ports:
-            raise BadInput(f"Service {node.name} uses port {SSH_PORT}, which raftstorm needs to control the node.")
-        if node.client_ports or node.name in self._topology.supporting_nodes:
-            return next(iter(node.client_ports), SSH_PORT)
-        internal = find_ports(self._project, node.name).internal
-        candidates = [port for port in self._candidate_ports(node) if port not in internal]
-        can_choose = len(candidates) == 1 or (candidates and self._probe)  # a probe will correct a wrong choice
-        if not can_choose:
-            raise BadInput(
-                f"The client port of service {node.name} is unknown: list it under 'ports' or 'expose' in "
-                f"{self._project.path}, or in the system's `client_ports`."
-            )
-        return candidates[0]
-
-    def _candidate_ports(self, node: TopologyNode) -> list[int]:
-        """Returns the ports on which the client may turn out to work, best first."""
-        if self._traits.client_ports:
-            return [node.client_ports[0] if node.client_ports else self._traits.client_ports[0]]
-        in_file = find_ports(self._project, node.name)
-        exposed = self._images[node.name]["Config"].get("ExposedPorts") or ()
-        from_image = sorted(int(port.removesuffix("/tcp")) for port in exposed if port.endswith("/tcp"))
-        from_file = [*in_file.candidates, *in_file.listed, *in_file.configured]
-        ports = dict.fromkeys([*node.client_ports, *from_file, *from_image])
-        return [port for port in ports if port not in (*node.peer_ports, SSH_PORT)][:MAX_CANDIDATE_PORTS]
-
-    def _client_ports(self, name: str) -> list[int]:
-        """Returns the container ports that the harness must be able to reach. Raises BadInput."""
-        listed = {port for service in self._project.network_group(name) for port in service.ports}
-        ports = listed.difference(self._ports[name].peer).union(self._ports[name].client)
-        if name in self._main_ports:
-            ports.add(self._main_ports[name])
-        if len(ports) > MAX_PUBLISHED_PORTS:
-            raise BadInput(f"Service {name} lists {len(ports)} ports; the limit is {MAX_PUBLISHED_PORTS}.")
-        ports.update(self._candidates.get(name, ()))
-        if name in self._main_ports:  # a holder publishes its SSH port anyway
-            ports.discard(SSH_PORT)
-        return sorted(ports)
 
     def _host_port_routes(self) -> Iterator[tuple[Address, Address]]:
         """Returns routes from the compose file's host ports to this run's containers.

@@ -68,7 +68,8 @@ def container_spec(service: Service, image: Image, mounts: Sequence[Mount]) -> C
         argv = [*service.entrypoint, *(service.command or ())]
     if not argv:
         raise CannotRun(f"Service {service.name} has no command, and neither does its image.")
-    environment = dict(entry.partition("=")[::2] for entry in defaults.get("Env") or ()) | dict(service.environment)
+    assignments = [entry.partition("=") for entry in defaults.get("Env") or ()]
+    environment = {name: value for name, _, value in assignments} | dict(service.environment)
     return ContainerSpec(argv, environment, list(mounts), dict(service.host_options), dict(service.create_options))
 
 
@@ -81,8 +82,9 @@ class ServiceContainer:
         self._api = client.api
         self.image = image
         self.log_mirror: Thread | None = None
-        self._earlier_logs = {False: b"", True: b""}
-        """The output of the containers that this one has replaced, without and with timestamps."""
+        self._earlier_log = b""
+        """The output of the containers that this one has replaced."""
+        self._earlier_stamped_log = b""
 
     @property
     def _health(self) -> dict[str, Any]:
@@ -117,7 +119,7 @@ class ServiceContainer:
 
     async def remove(self) -> None:
         """Removes the stopped container, so that it can be created again. Its log and named volumes are kept."""
-        self._earlier_logs = {stamped: await self.log(stamped=stamped) for stamped in (False, True)}
+        self._earlier_log, self._earlier_stamped_log = await self.log(), await self.log(stamped=True)
         await self.call("remove", partial(self._api.remove_container, self.name, v=True))
 
     async def start(self) -> None:
@@ -148,7 +150,8 @@ class ServiceContainer:
     async def log(self, *, stamped: bool = False) -> bytes:
         """Returns stdout and stderr, across all restarts. If `stamped`, each line begins with the engine's time."""
         current = await self.call("read the log of", lambda: self._api.logs(self.name, timestamps=stamped))
-        return self._earlier_logs[stamped] + current
+        earlier = self._earlier_stamped_log if stamped else self._earlier_log
+        return earlier + current
 
     async def start_log_mirror(self) -> None:
         if self.log_mirror is None:

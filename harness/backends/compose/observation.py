@@ -13,7 +13,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -51,7 +51,7 @@ class Observer:
     probe: ClientProbe
 
     def __post_init__(self) -> None:
-        self._guess = {name: self.nodes[name].layout.client_port for name in self.topology.client_nodes}
+        self._guessed_ports = {name: self.nodes[name].layout.client_port for name in self.topology.client_nodes}
         """The port that each node is believed to serve clients on."""
         self._is_guess_weak = any(node.connection_guessed for node in self.topology)
         """True if the file leaves it uncertain which nodes or ports clients connect to."""
@@ -73,89 +73,104 @@ class Observer:
             return
         await startup.wait_started()
         await self._watch(startup)
-        outsiders = dict.fromkeys(self._jobs(), "a job, which exited with code 0")
-        working = self._working_ports()
-        ports = self._choose_ports(working)
-        if not ports:  # there was nothing to choose from, or the client works nowhere, so the guess stands
-            ports = {name: port for name, port in self._guess.items() if name not in outsiders}
-        if working and self.project.application is None:  # an application's services may talk only under load
+        outsiders = dict.fromkeys(self._finished_jobs(), "a job, which exited with code 0")
+        guess_without_jobs = {name: port for name, port in self._guessed_ports.items() if name not in outsiders}
+        if not self._working_ports():  # then only the exits of jobs prove anything
+            if outsiders:
+                raise self._correction(guess_without_jobs, outsiders, missed_nodes=[])
+            return
+
+        ports = self._choose_ports() or guess_without_jobs
+        if self.project.application is None:  # an application's services may talk only under load
             outsiders = await self._find_outsiders(ports) | outsiders
-        joining = await self._find_members() if working else []
-        # A server may log what it was sent on the wrong port as an error, which must not count against it.
-        tried_other_ports = any(port != self._guess.get(name) for name, port in self._results)
-        if outsiders or joining or ports != self._guess or (working and tried_other_ports):
-            raise self._correction(ports, outsiders, joining)
+        missed_nodes = await self._find_missed_nodes()
+        # A server may log a probe of the wrong port as an error. After a new start, that cannot count against it.
+        tried_other_ports = any(port != self._guessed_ports.get(name) for name, port in self._results)
+        if outsiders or missed_nodes or ports != self._guessed_ports or tried_other_ports:
+            raise self._correction(ports, outsiders, missed_nodes)
+
+    def _may_be_job(self, name: str) -> bool:
+        return name in self._doubtful and not self.project.services[name].restart_policy.on_success
 
     def _has_open_questions(self) -> bool:
         if self._doubtful or self.project.guessed:
             return True
-        has_other_ports = any(set(ports) - {self._guess.get(name)} for name, ports in self.candidates.items())
-        serving_groups = [names for names in self._groups.values() if names[0] in self._guess]
+        has_other_ports = any(set(ports) - {self._guessed_ports.get(name)} for name, ports in self.candidates.items())
+        serving_groups = [names for names in self._groups.values() if names[0] in self._guessed_ports]
         return has_other_ports or (bool(self.candidates) and len(serving_groups) > 1)
 
-    def _jobs(self) -> list[str]:
+    def _finished_jobs(self) -> list[str]:
         """Returns the doubtful nodes whose whole group has exited with code 0."""
         finished = [names for names in self._groups.values() if all(self._exit_codes[name] == 0 for name in names)]
         return [name for names in finished for name in names if name in self._doubtful]
 
     async def _watch(self, startup: Startup) -> None:
         """Probes until the guess works, the client has worked elsewhere for a while, or nothing will work."""
-        began = time.monotonic()
-        working_since = began  # it is moved forward until the client works somewhere
-        startup_done_since = began  # it is moved forward until startup is done
+        began = last_seen_starting = last_seen_failing = time.monotonic()
         while True:
             now = time.monotonic()
             await self._inspect()
             if startup.done or now - began > TIMEOUT_S:
-                limit_s = TIMEOUT_S if self._is_guess_weak or self._working_ports() else LONG_TIMEOUT_S
-                await self._probe_ports(elsewhere=now - began > limit_s)
+                await self._probe_ports(is_guess_overdue=now - began > self._guess_timeout_s())
             if not startup.done:
-                startup_done_since = now
-            if not self._working_ports():
-                working_since = now
-                is_client_broken = ProbeResult.BROKEN in self._results_of_guess()
-                if now - startup_done_since > 2 * (TIMEOUT_S if is_client_broken else LONG_TIMEOUT_S):
+                last_seen_starting = now
+            if self._working_ports():
+                if await self._has_seen_enough(now - last_seen_failing, startup):
                     return
-            elif await self._has_seen_enough(now - working_since, startup):
-                return
+            else:
+                last_seen_failing = now
+                if now - last_seen_starting > self._give_up_timeout_s():
+                    return
             await asyncio.sleep(POLL_INTERVAL_S)
+
+    def _guess_timeout_s(self) -> float:
+        """Returns how long to probe only the guessed ports."""
+        return TIMEOUT_S if self._is_guess_weak or self._working_ports() else LONG_TIMEOUT_S
+
+    def _give_up_timeout_s(self) -> float:
+        """Returns how long to keep probing after startup while the client works nowhere."""
+        return 2 * TIMEOUT_S if ProbeResult.BROKEN in self._results_of_guess(self.nodes) else 2 * LONG_TIMEOUT_S
 
     async def _has_seen_enough(self, working_s: float, startup: Startup) -> bool:
         """Returns whether to stop probing, now that the client has worked somewhere for `working_s`."""
-        if await self._awaits_possible_job(working_s):
+        if working_s < LONG_TIMEOUT_S and await self._is_possible_job_busy():
             return False
-        failing = [names for names in self._groups.values() if self._fails(names)]
+        failing = [names for names in self._groups.values() if self._is_failing(names)]
         if failing:
             return working_s > (TIMEOUT_S if all(map(self._seems_misjudged, failing)) else LONG_TIMEOUT_S)
-        # A finished job or a further member means that the stack starts again, so its start-up need not end.
+        # A finished job or a missed node means that the stack starts again, so its start-up need not end.
         has_finished_job = 0 in self._exit_codes.values()
-        return startup.done or has_finished_job or bool(await self._find_members())
+        return startup.done or has_finished_job or bool(await self._find_missed_nodes())
 
-    def _results_of_guess(self) -> list[ProbeResult | None]:
-        return [self._results.get((name, port)) for name, port in self._guess.items()]
+    def _results_of_guess(self, names: Iterable[str]) -> list[ProbeResult | None]:
+        return [self._results.get((name, self._guessed_ports[name])) for name in names if name in self._guessed_ports]
 
     async def _inspect(self) -> None:
         sockets = await gather_all([read_sockets(node) for node in self.nodes.values()])
         for name, current in zip(self.nodes, sockets, strict=True):
             self._sockets[name] = current._replace(dialed=current.dialed | self._sockets[name].dialed)
-            may_end = name in self._doubtful and not self.project.services[name].restart_policy.on_success
-            self._exit_codes[name] = await self.containers[name].exit_code() if may_end else None
+            self._exit_codes[name] = await self.containers[name].exit_code() if self._may_be_job(name) else None
 
-    async def _probe_ports(self, *, elsewhere: bool) -> None:
-        """Runs the client against the guessed ports. With `elsewhere`, groups that fail get their other ports too."""
-        working, trials = self._working_ports(), []
-        for names in self._groups.values():
-            is_searching = elsewhere and (self._fails(names) or not working)
-            if working.keys().isdisjoint(names) or is_searching:
-                for name in names:
-                    ports = self._ranked_ports(name) if is_searching else {self._guess.get(name)}
-                    trials += [(name, port) for port in self._sockets[name].listening if port in ports]
-        trials = [trial for trial in trials if self._results.get(trial) is not ProbeResult.WORKS]
-        results = await asyncio.gather(*(self.probe(self._with_client_port(name, port)) for name, port in trials))
-        self._results.update(zip(trials, results, strict=True))
+    async def _probe_ports(self, *, is_guess_overdue: bool) -> None:
+        targets = []
+        for name, ports in self._ports_to_try(is_guess_overdue):
+            open_ports = [port for port in self._sockets[name].listening if port in ports]
+            targets += [(name, port) for port in open_ports if self._results.get((name, port)) is not ProbeResult.WORKS]
+        results = await asyncio.gather(*(self.probe(self._with_client_port(name, port)) for name, port in targets))
+        self._results.update(zip(targets, results, strict=True))
+
+    def _ports_to_try(self, is_guess_overdue: bool) -> Iterator[tuple[str, list[int]]]:
+        """Yields nodes with their ports: at first only the guessed one, and later all if the client keeps failing."""
+        working_nodes = set(self._working_ports())
+        for group in self._groups.values():
+            needs_other_port = self._is_failing(group) or not working_nodes
+            if is_guess_overdue and needs_other_port:
+                yield from ((name, self._ranked_ports(name)) for name in group)
+            elif working_nodes.isdisjoint(group):
+                yield from ((name, [self._guessed_ports[name]]) for name in group if name in self._guessed_ports)
 
     def _ranked_ports(self, name: str) -> list[int]:
-        guessed = [self._guess[name]] if name in self._guess else []
+        guessed = [self._guessed_ports[name]] if name in self._guessed_ports else []
         return [*guessed, *self.candidates.get(name, ())]
 
     def _with_client_port(self, name: str, port: int) -> Node:
@@ -172,47 +187,52 @@ class Observer:
                     working.setdefault(name, port)
         return working
 
-    def _fails(self, names: Sequence[str]) -> bool:
+    def _is_failing(self, group: Sequence[str]) -> bool:
         """Returns True for a running group that should serve clients, but does not on the guessed ports."""
-        results = [self._results.get((name, self._guess[name])) for name in names if name in self._guess]
-        guess_works = ProbeResult.WORKS in self._results_of_guess()
-        # Followers may reject the client, so a rejection is fine if the client works on some other guessed port.
-        serves = ProbeResult.WORKS in results or (guess_works and ProbeResult.REJECTS in results)
-        return bool(results) and not serves and any(self._exit_codes[name] is None for name in names)
+        results = self._results_of_guess(group)
+        if not results or ProbeResult.WORKS in results:
+            return False
+        if ProbeResult.REJECTS in results and ProbeResult.WORKS in self._results_of_guess(self.nodes):
+            return False  # these are followers, and the leader is in another group
+        return any(self._exit_codes[name] is None for name in group)
 
     def _seems_misjudged(self, names: Sequence[str]) -> bool:
         """Returns True if a failing group is more likely to have another port than to be slow to start."""
-        name = next(name for name in names if name in self._guess)
-        listening, port = self._sockets[name].listening, self._guess[name]
+        name = next(name for name in names if name in self._guessed_ports)
+        listening, port = self._sockets[name].listening, self._guessed_ports[name]
         nothing_confirms_port = port not in (*listening, *find_ports(self.project, name).listed)
         return bool(listening) and (self._is_guess_weak or nothing_confirms_port)
 
-    async def _awaits_possible_job(self, waited_s: float) -> bool:
-        """Returns True while a node that listens on no port may yet start to, or finish."""
-        may_finish = [name for name in self._doubtful if not self.project.services[name].restart_policy.on_success]
-        quiet = [name for name in may_finish if self._exit_codes[name] is None and not self._sockets[name].listening]
-        return waited_s < LONG_TIMEOUT_S and not all([await self.containers[name].is_idle() for name in quiet])
+    async def _is_possible_job_busy(self) -> bool:
+        """Returns True while a possible job is at work and listens on no port. It may yet listen, or finish."""
+        running = [name for name in self._doubtful if self._may_be_job(name) and self._exit_codes[name] is None]
+        not_listening = [name for name in running if not self._sockets[name].listening]
+        return not all([await self.containers[name].is_idle() for name in not_listening])
 
-    def _choose_ports(self, working: Mapping[str, int]) -> dict[str, int]:
-        """Returns the nodes that clients should connect to, with their ports, or none if there is no evidence."""
-        if not self.candidates or not working:
+    def _choose_ports(self) -> dict[str, int]:
+        """Returns the nodes that clients should connect to, with their ports, or none if there is no choice."""
+        if not self.candidates:
             return {}
-        roles = self.project.roles
-        serving_roles = {roles[name] for name in working if name in self._guess}
-        if not serving_roles:  # the guess was wrong altogether, so take the largest role that works
-            sizes = Counter(roles.values())
-            working_roles = [roles[name] for name in working]
-            serving_roles = {max(reversed(working_roles), key=sizes.__getitem__)}  # the later one wins a tie
+        working_ports = self._working_ports()
         ports: dict[str, int] = {}
-        for (role, _), names in self._groups.items():
-            group_ports = [working[name] for name in names if name in working]
-            if names[0] in self._guess and not self._fails(names):
-                ports |= {
-                    name: self._guess[name] for name in names if name in self._guess and self._exit_codes[name] != 0
-                }
-            elif group_ports and role in serving_roles:
-                ports |= {name: working.get(name) or self._port_like(group_ports[0], name) for name in names}
+        for (role, _), group in self._groups.items():
+            group_ports = [working_ports[name] for name in group if name in working_ports]
+            is_guess_confirmed = group[0] in self._guessed_ports and not self._is_failing(group)
+            if is_guess_confirmed:
+                unfinished = [name for name in group if self._exit_codes[name] != 0]
+                ports |= {name: self._guessed_ports[name] for name in unfinished if name in self._guessed_ports}
+            elif group_ports and role in self._serving_roles():
+                ports |= {name: working_ports.get(name) or self._port_like(group_ports[0], name) for name in group}
         return ports
+
+    def _serving_roles(self) -> set[str]:
+        """Returns the guessed roles on which the client works, or else the largest role on which it does."""
+        roles = self.project.roles
+        if confirmed_roles := {roles[name] for name in self._working_ports() if name in self._guessed_ports}:
+            return confirmed_roles
+        sizes = Counter(roles.values())
+        working_roles = [roles[name] for name in self._working_ports()]
+        return {max(reversed(working_roles), key=lambda role: sizes[role])}  # the later one wins a tie
 
     def _port_like(self, port: int, name: str) -> int:
         """Returns the port that works on another node of the group, unless this node listens only on others."""
@@ -250,29 +270,35 @@ class Observer:
     def _same_image(self, one: str, other: str) -> bool:
         return repository(self.project.services[one]) == repository(self.project.services[other])
 
-    async def _find_members(self) -> list[str]:
+    async def _find_missed_nodes(self) -> list[str]:
         """Returns the services that were taken for outsiders, but to which nodes connect."""
         dialed = {address for sockets in self._sockets.values() for address in sockets.dialed}
         return [name for name in self.project.guessed if await self._address(name) in dialed]
 
-    def _correction(self, ports: Mapping[str, int], outsiders: Mapping[str, str], joining: Sequence[str]) -> WrongGuess:
+    def _correction(
+        self, ports: Mapping[str, int], outsiders: Mapping[str, str], missed_nodes: Sequence[str]
+    ) -> WrongGuess:
         """Returns the error that starts the stack again, with what was observed as its `--services`."""
-        selection, changes = [], [f"{name} gets no faults: {reason}" for name, reason in outsiders.items()]
-        inferred = {node.name: node.client_ports[0] for node in self.topology if node.client_ports}
-        for name in self.project.roles:
-            if name in outsiders:
-                continue
-            port = None if inferred.get(name) == ports.get(name) else ports.get(name)  # state it only if necessary
-            selection.append(Selector(name, self._role_to_state(name, ports, outsiders), name in ports, port))
-            if name in ports and ports[name] != self._guess.get(name):
+        remaining_nodes = [name for name in self.project.roles if name not in outsiders]
+        changes = [f"{name} gets no faults: {reason}" for name, reason in outsiders.items()]
+        for name in remaining_nodes:
+            if name in ports and ports[name] != self._guessed_ports.get(name):
                 changes.append(f"the client works on {name}:{ports[name]}")
-            elif name in self._guess and name not in ports:
-                changes.append(f"the client does not work on {name}:{self._guess[name]}")
-        changes += [f"{name} gets faults: nodes connect to it" for name in joining]
-        entries = [*map(str, selection), *joining, *(f"-{name}" for name in self.project.excluded)]
-        return WrongGuess(changes, entries, outsiders)
+            elif name in self._guessed_ports and name not in ports:
+                changes.append(f"the client does not work on {name}:{self._guessed_ports[name]}")
+        changes += [f"{name} gets faults: nodes connect to it" for name in missed_nodes]
 
-    def _role_to_state(self, name: str, ports: Mapping[str, int], outsiders: Mapping[str, str]) -> str | None:
+        selectors = [str(self._selector(name, ports, outsiders)) for name in remaining_nodes]
+        exclusions = [f"-{name}" for name in self.project.excluded]
+        return WrongGuess(changes, [*selectors, *missed_nodes, *exclusions], outsiders)
+
+    def _selector(self, name: str, ports: Mapping[str, int], outsiders: Mapping[str, str]) -> Selector:
+        """Returns a node's entry for `--services`. It omits a port that would be inferred correctly again."""
+        inferred_ports = {node.name: node.client_ports[0] for node in self.topology if node.client_ports}
+        port = None if inferred_ports.get(name) == ports.get(name) else ports.get(name)
+        return Selector(name, self._explicit_role(name, ports, outsiders), clients=name in ports, port=port)
+
+    def _explicit_role(self, name: str, ports: Mapping[str, int], outsiders: Mapping[str, str]) -> str | None:
         """Returns a node's role for `--services`, or None if it would be inferred correctly again."""
         if given := self.project.selected.get(name, Selector(name)).role:
             return given

@@ -8,10 +8,11 @@ namespace, and are thus in force before the service starts.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
 from raftstorm.harness.backends.compose.container import ServiceContainer
+from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.compose.software import settings
 from raftstorm.harness.errors import CannotRun
@@ -21,15 +22,11 @@ from raftstorm.results.storage.masking import mask
 _TIMEOUT_S: Final = 60.0
 _MAX_LISTED: Final = 10
 _LOG: Final = f"{IMAGE.logs}/outbound"
-# The first part rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
+# Rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
 # Responses may pass the gateway, because published ports are reached through it.
-# The second part, which may fail without harm, writes each rejected destination to _LOG once. It logs DNS lookups too:
-# the engine's resolver usually forwards from this namespace, so an outside name never becomes an address.
-# From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
-# The final loop waits up to 4 s until tcpdump is capturing.
-_BLOCK: Final = rf"""
+_REJECT: Final = """
 set -e
-gateway=$(ip route | awk '$1 == "default" {{print $3}}') subnet=$(ip route | awk '/scope link/ {{print $1; exit}}')
+gateway=$(ip route | awk '$1 == "default" {print $3}') subnet=$(ip route | awk '/scope link/ {print $1; exit}')
 iptables-restore --noflush <<END
 *filter
 :outbound -
@@ -38,7 +35,11 @@ iptables-restore --noflush <<END
 -A outbound -p tcp -j REJECT --reject-with tcp-reset
 -A outbound -j REJECT
 COMMIT
-END
+END"""
+# Writes each rejected destination to _LOG once, if the kernel has NFLOG. It logs DNS lookups too: the engine's
+# resolver usually forwards from this namespace, so an outside name never becomes an address.
+# From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
+_LOG_REJECTED: Final = rf"""
 iptables -I outbound -j NFLOG --nflog-group 92 --nflog-threshold 1 || exit 0
 iptables -t mangle -A OUTPUT -d 127.0.0.11 -p udp --dport 53 -j NFLOG --nflog-group 92 --nflog-threshold 1
 mkdir -p {IMAGE.logs}
@@ -54,9 +55,29 @@ _ADDRESS_SETTING: Final = re.compile(r"(host(name)?|addr(ess)?|server|endpoint|b
 _LOCAL: Final = re.compile(r"127\..*|0\.0\.0\.0|.*\.(localhost|arpa)")
 
 
+def services_to_block(project: Project, *, block_all: bool) -> list[str]:
+    """Returns the services that need rules. Those also apply to the services that share their network namespace."""
+    namespace_owners = [service for service in _networked_services(project) if not service.network_of]
+    return [service.name for service in namespace_owners if block_all or service.internal]
+
+
+def notices(project: Project, blocked_names: Collection[str]) -> Iterator[str]:
+    """Yields messages about the outside hosts that the compose file mentions."""
+    blocked = [service for name in blocked_names for service in project.network_group(name)]
+    unblocked = [service for service in _networked_services(project) if service not in blocked]
+    if hosts := outside_hosts(unblocked, project.host_names):
+        yield f"warning: services can reach {format_hosts(hosts)}: --block-outbound prevents that"
+    if hosts := outside_hosts(blocked, project.host_names):
+        yield f"outside hosts that are blocked: {format_hosts(hosts)}"
+
+
+def _networked_services(project: Project) -> list[Service]:
+    return [service for name, service in project.services.items() if name != project.client and not service.offline]
+
+
 async def block(holder: ServiceContainer) -> None:
     """Rejects the connections that leave the run's network from a holder. Raises CannotRun."""
-    result = await holder.execute(["sh", "-c", _BLOCK], timeout_s=_TIMEOUT_S)
+    result = await holder.execute(["sh", "-c", _REJECT + _LOG_REJECTED], timeout_s=_TIMEOUT_S)
     if result.exit_code != 0:
         reason = " ".join(result.stderr.split()).rstrip(".")
         raise CannotRun(f"The outbound connections of service {holder.service.name} cannot be blocked: {reason}.")

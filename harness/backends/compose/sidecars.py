@@ -47,24 +47,31 @@ class ProcessesWithSidecars(ShellProcesses):
 
     async def _change(self, sidecar: str, action: str) -> Details:
         container = self._sidecars[sidecar]
-        command, wanted = _CHANGES[action]
+        command, wanted_state = _CHANGES[action]
+        is_healing = wanted_state == "running"
         try:
             state = await _state(container)
-            is_healing = wanted == "running"
-            if is_healing and (state == "running" or sidecar not in self._disturbed):
-                self._disturbed.discard(sidecar)
-                return {"state": state}
-            if not is_healing and state != "running":
-                raise FaultError(f"{sidecar}: its container is {state}")
-            self._disturbed.add(sidecar)
-            await container.change_state(command)
-            for _ in range(POLLS):
-                if (state := await _state(container)) == wanted:
+            if is_healing:
+                if state == "running":
+                    self._disturbed.discard(sidecar)
+                if sidecar not in self._disturbed:
                     return {"state": state}
-                await self._world.sleep(POLL_INTERVAL_S)
+            elif state == "running":
+                self._disturbed.add(sidecar)
+            else:
+                raise FaultError(f"{sidecar}: its container is {state}")
+            await container.change_state(command)
+            return await self._wait_for_state(sidecar, wanted_state)
         except CannotRun as error:
             raise FaultError(str(error)) from error
-        raise FaultError(f"{sidecar}: its container is {state}, not {wanted}")
+
+    async def _wait_for_state(self, sidecar: str, wanted_state: str) -> Details:
+        for _ in range(POLLS):
+            state = await _state(self._sidecars[sidecar])
+            if state == wanted_state:
+                return {"state": state}
+            await self._world.sleep(POLL_INTERVAL_S)
+        raise FaultError(f"{sidecar}: its container is {state}, not {wanted_state}")
 
 
 async def _state(container: ServiceContainer) -> str:

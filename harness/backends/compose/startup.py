@@ -24,8 +24,8 @@ _MAX_POLL_INTERVAL_S: Final = 1.0
 class Startup:
     """The initial startup of a compose project.
 
-    `jobs` says how long to wait, once the nodes are ready, for each supporting service that may be setting them up.
-    The `doubtful` nodes may exit with code 0."""
+    A *job* is a service that runs once and exits, for example to create a schema. `jobs` has a timeout for each
+    possible job that is not a node. `doubtful` lists the nodes that may turn out to be jobs."""
 
     def __init__(
         self,
@@ -54,13 +54,15 @@ class Startup:
         self._ready = {name: asyncio.Event() for name in containers}
         self._started_s: dict[str, float] = {}
         self._next_check_s: dict[str, float] = {}
-        self._awaited = {pair for container in containers.values() for pair in container.service.depends_on.items()}
+        self._awaited_conditions = {
+            pair for container in containers.values() for pair in container.service.depends_on.items()
+        }
         """The pairs of a service and a condition, such as HEALTHY, that some other service waits for."""
 
     async def run(self) -> None:
         """Starts all services. Raises BadInput or CannotRun for the first one that fails."""
         for name, container in self._containers.items():
-            if (name, HEALTHY) in self._awaited and not container.has_health_check:
+            if (name, HEALTHY) in self._awaited_conditions and not container.has_health_check:
                 raise BadInput(f"Another service waits until {name} is healthy, but {name} has no health check.")
         try:
             async with self._tasks:
@@ -113,53 +115,65 @@ class Startup:
             if self._on_start is not None:
                 self._hooks.append(self._tasks.create_task(self._on_start(node, list(self._nodes.values()))))
         self._started_s[name] = time.monotonic()
-        self._plan_check(name)
+        self._schedule_health_check(name)
 
-    def _plan_check(self, name: str) -> None:
+    def _schedule_health_check(self, name: str) -> None:
         """Sets the time of the next health check, if another service waits for its result.
 
         Such checks are as rare as Docker's, because a file may rely on that. For example, the first start of the
         postgres image runs a temporary server, which passes `pg_isready`."""
-        if (name, HEALTHY) in self._awaited:
+        if (name, HEALTHY) in self._awaited_conditions:
             now_s = time.monotonic()
             self._next_check_s[name] = now_s + self._containers[name].health_interval_s(now_s - self._started_s[name])
 
     async def _wait_ready(self, name: str) -> None:
-        container, began = self._containers[name], time.monotonic()
-        timeout_s = max(self._timeout_s, container.health_deadline_s if container.has_health_check else 0)
-        restarts_left = MAX_RESTARTS if name in self._nodes and container.service.restart_policy.on_failure else 0
-        may_finish = name not in self._nodes or name in self._doubtful
+        """Waits until a service is ready, or has finished if it may be a job. Raises StartFailed."""
+        began = time.monotonic()
+        may_be_job = name not in self._nodes or name in self._doubtful
+        restarts = 0
         while True:
-            code, elapsed_s = await container.exit_code(), time.monotonic() - began
-            if code is None:
-                problem = await self._why_not_ready(name)
-                if problem is None:
-                    return
-                # While an `on_start` hook is still retrying, wait longer: its own timeout gives a better error message.
-                awaits_hook = not all(hook.done() for hook in self._hooks)
-                if elapsed_s > (2 * timeout_s if awaits_hook else timeout_s):
-                    raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
-            elif code == 0 and may_finish:
+            exit_code = await self._containers[name].exit_code()
+            elapsed_s = time.monotonic() - began
+            if exit_code == 0 and may_be_job:
                 return
-            elif restarts_left:
-                await asyncio.sleep(MAX_RESTARTS - restarts_left)  # each restart waits a second longer
-                restarts_left -= 1
-                await self._start(name)
+            if exit_code is not None:
+                await self._restart_or_fail(name, exit_code, restarts)
+                restarts += 1
+            elif problem := await self._why_not_ready(name):
+                await self._fail_if_overdue(name, problem, elapsed_s)
             else:
-                advice = "; if it is a job, remove it from --services" if code == 0 and len(self._nodes) > 1 else ""
-                raise await self._error(name, f"exited with code {code}{advice}")
+                return
             await asyncio.sleep(min(_MAX_POLL_INTERVAL_S, POLL_INTERVAL_S + elapsed_s / 10))
+
+    async def _restart_or_fail(self, name: str, exit_code: int, restarts: int) -> None:
+        is_restartable = name in self._nodes and self._containers[name].service.restart_policy.on_failure
+        if is_restartable and restarts < MAX_RESTARTS:
+            await asyncio.sleep(restarts)  # each restart waits a second longer
+            await self._start(name)
+        elif exit_code == 0 and len(self._nodes) > 1:
+            raise await self._error(name, "exited with code 0; if it is a job, remove it from --services")
+        else:
+            raise await self._error(name, f"exited with code {exit_code}")
+
+    async def _fail_if_overdue(self, name: str, problem: str, elapsed_s: float) -> None:
+        timeout_s = self._timeout_s
+        if self._containers[name].has_health_check:
+            timeout_s = max(timeout_s, self._containers[name].health_deadline_s)
+        # While an `on_start` hook is still retrying, wait longer: its own timeout gives a better error message.
+        limit_s = timeout_s if all(hook.done() for hook in self._hooks) else 2 * timeout_s
+        if elapsed_s > limit_s:
+            raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
 
     async def _why_not_ready(self, name: str) -> str | None:
         """Returns why a running service is not ready yet, or None if it is."""
         container = self._containers[name]
-        if (name, COMPLETED) in self._awaited:
+        if (name, COMPLETED) in self._awaited_conditions:
             return "it has not finished"
         if container.has_health_check:
             if time.monotonic() >= self._next_check_s.get(name, 0):
                 if await container.is_healthy():
                     return None
-                self._plan_check(name)
+                self._schedule_health_check(name)
             return "its health check fails"
         return await _why_not_listening(self._nodes[name]) if name in self._nodes else None
 

@@ -20,7 +20,7 @@ import io
 import os
 import tarfile
 import tempfile
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
@@ -54,6 +54,40 @@ class _RunVolume:
     """The service whose container receives the copy of a bind-mounted directory."""
 
 
+def _storage_key(service: str, volume: Volume) -> str:
+    """Identifies the storage behind a mount, which services may share. Only an anonymous volume needs `service`."""
+    return f"{volume.kind}:{volume.source}" if volume.source else f"{service}@{volume.target}"
+
+
+def _rebase(inner: Volume, outer: Volume, directory: str) -> str:
+    """Returns /copy/logs for the sources /app/logs and /app, and the directory /copy."""
+    return os.path.join(directory, os.path.relpath(inner.source, outer.source))
+
+
+class _BindTree:
+    """How the host paths of bind mounts contain each other. If ./app is copied, ./app/logs is a part of that copy.
+
+    The host paths in `data_sources` get a copy of their own in any case."""
+
+    def __init__(self, binds: Iterable[Volume], data_sources: Collection[str]) -> None:
+        self.roots: list[Volume] = []
+        """The writable directories that get a copy of their own, outermost first."""
+        self._root_by_source: dict[str, Volume] = {}
+        for bind in sorted(binds, key=lambda bind: len(bind.source)):
+            enclosing = [root for root in self.roots if bind.source.startswith(f"{root.source}/")]
+            if enclosing and bind.source not in data_sources:
+                self._root_by_source[bind.source] = enclosing[-1]  # the innermost
+            elif not bind.read_only and not os.path.isfile(bind.source):
+                self.roots.append(bind)
+
+    def enclosing_root(self, volume: Volume) -> Volume | None:
+        return self._root_by_source.get(volume.source) if volume.kind == "bind" else None
+
+    def is_inside(self, inner: Volume, outer: Volume) -> bool:
+        root = self.enclosing_root(inner)
+        return root is not None and root.source == outer.source
+
+
 class Volumes:
     """The volumes of one compose run. `resource_name` turns a short name into one that is unique to the run."""
 
@@ -72,89 +106,92 @@ class Volumes:
         self._declared = {
             name: project.volumes(name, data_directory, image_volumes(images[name])) for name in project.services
         }
-        # The following dictionaries are indexed by `_key`.
-        self._run_volumes: dict[str, _RunVolume] = {}
+        self._binds = _BindTree(self._binds_of(project.services), self._data_sources(faulty_disks))
         self._disk_paths: dict[str, str] = {}
-        """Where each volume is that has been moved to a FUSE disk."""
+        """By `_storage_key`, where `move_to_disk` has put a volume."""
         self._engine_paths: dict[str, str] = {}
-        """Where the engine keeps each copied directory."""
-        self._outer: dict[str, Volume] = {}
-        """For each bind mount inside a writable one, that outer one."""
-        self._roots: list[Volume] = []
-        """The writable bind mounts of directories that get a copy of their own, outermost first."""
-        self._find_nesting(faulty_disks)
+        """By `_storage_key`, where the engine keeps what `copy_directories` has copied."""
+        self._run_volumes: dict[str, _RunVolume] = {}
+        """By `_storage_key`, the fresh volume that replaces a mount."""
         for name, volumes in self._declared.items():
             for volume in filter(self._needs_volume, volumes):
                 fresh = _RunVolume(resource_name(f"volume-{len(self._run_volumes)}"), name)
-                self._run_volumes.setdefault(_key(name, volume), fresh)
+                self._run_volumes.setdefault(_storage_key(name, volume), fresh)
 
-    def _find_nesting(self, faulty_disks: bool) -> None:
-        """Fills `_outer` and `_roots`. A data directory gets its own copy even if it is inside another mount."""
-        binds = [(name, each) for name, volumes in self._declared.items() for each in volumes if each.kind == "bind"]
-        data_paths = {each.source for _, each in binds if each.target == self._data_directory}
+    def _binds_of(self, names: Iterable[str]) -> list[Volume]:
+        return [volume for name in names for volume in self._declared[name] if volume.kind == "bind"]
+
+    def _data_sources(self, faulty_disks: bool) -> set[str]:
+        """Returns the host paths that are mounted as data directories."""
+        binds = [bind for bind in self._binds_of(self._declared) if bind.target == self._data_directory]
         if faulty_disks:
-            nodes = self._project.nodes
-            data_paths |= {each.source for name, each in binds if name in nodes and self._project.holds_node_data(each)}
-        binds.sort(key=lambda bind: len(bind[1].source))  # outer directories come before those inside them
-        for name, volume in binds:
-            outer = [root for root in self._roots if volume.source.startswith(f"{root.source}/")]
-            if outer and volume.source not in data_paths:
-                self._outer[_key(name, volume)] = outer[-1]  # the innermost of those that contain it
-            elif not volume.read_only and not os.path.isfile(volume.source):
-                self._roots.append(volume)
+            binds += filter(self._project.holds_node_data, self._binds_of(self._project.nodes))
+        return {bind.source for bind in binds}
 
     def move_to_disk(self, node: str, disk_path: str) -> list[Mount]:
         """Assigns a node's data volumes to its FUSE disk. Returns the mounts that `COPY_TO_DISK` needs."""
         mounts: dict[str, Mount] = {}
         for volume in filter(self._project.holds_node_data, self._declared[node]):
-            key = _key(node, volume)
+            key = _storage_key(node, volume)
             if key not in mounts:
                 directory = f"{len(mounts)}-{os.path.basename(volume.target)}"
                 self._disk_paths[key] = f"{disk_path}/{directory}"
                 mounts[key] = Mount(f"{_SEED}/{directory}", self._run_volumes[key].name, labels=self._labels)
         return list(mounts.values())
 
-    def mounts(self, name: str, *, on_disk: bool) -> list[Mount]:
-        """Returns a service's mounts: with `on_disk` for running it, and otherwise for seeding its volumes."""
-        volumes = [*self._declared[name], *self._written_below(name)]
-        mounts = [self._mount(name, volume, is_seeding=not on_disk) for volume in volumes]
-        if not on_disk:
-            for volume in self._binds_to_fill(name):
-                source = self._run_volumes[_key(name, volume)].name
-                mounts.append(Mount(f"{_SEED}/{source}", source, no_copy=True, labels=self._labels))
-        return [mount for mount in mounts if mount is not None]
+    def mounts(self, name: str) -> list[Mount]:
+        """Returns the mounts of the container that runs a service."""
+        mounts = []
+        for volume in self._mounted_volumes(name):
+            if path := self._relocated_path(name, volume):
+                mounts.append(Mount(volume.target, path, "bind", read_only=volume.read_only))
+            else:
+                mounts.append(self._mount(name, volume, read_only=volume.read_only))
+        return mounts
 
-    def _mount(self, name: str, volume: Volume, *, is_seeding: bool) -> Mount | None:
-        """Returns what replaces one of a service's volumes, or None if that needs no mount."""
-        key, target = _key(name, volume), volume.target
-        read_only = volume.read_only and not is_seeding
-        if outer := self._outer.get(key):
-            if is_seeding:  # it is seeded as a part of the outer one
-                return None
-            outer_copy = self._disk_paths.get(_key(name, outer)) or self._engine_paths[_key(name, outer)]
-            return Mount(target, _rebase(volume, outer, outer_copy), "bind", read_only=read_only)
-        if key in self._disk_paths and not is_seeding:
-            return Mount(target, self._disk_paths[key], "bind", read_only=read_only)
-        if key in self._run_volumes:
-            # A copied directory hides the image's content, like the bind mount that it replaces.
-            no_copy = volume.no_copy or self._copies_directory(volume)
-            return Mount(target, self._run_volumes[key].name, read_only=read_only, no_copy=no_copy, labels=self._labels)
-        return None if self._copies_file(name, volume) else Mount(target, volume.source, "bind", read_only=True)
+    def seed_mounts(self, name: str) -> list[Mount]:
+        """Returns the mounts of the container that seeds a service's volumes."""
+        outermost = [volume for volume in self._mounted_volumes(name) if not self._binds.enclosing_root(volume)]
+        mounts = [self._mount(name, volume, read_only=False) for volume in outermost]
+        for volume in self._binds_to_fill(name):
+            source = self._run_volumes[_storage_key(name, volume)].name
+            mounts.append(Mount(f"{_SEED}/{source}", source, no_copy=True, labels=self._labels))
+        return mounts
+
+    def _mounted_volumes(self, name: str) -> list[Volume]:
+        volumes = [*self._declared[name], *self._written_below(name)]
+        return [volume for volume in volumes if not self._copies_file(name, volume)]
+
+    def _relocated_path(self, name: str, volume: Volume) -> str | None:
+        """Returns the host path of a volume that is inside another's copy or on a FUSE disk."""
+        if root := self._binds.enclosing_root(volume):
+            root_copy = self._disk_paths.get(_storage_key(name, root)) or self._engine_paths[_storage_key(name, root)]
+            return _rebase(volume, root, root_copy)
+        return self._disk_paths.get(_storage_key(name, volume))
+
+    def _mount(self, name: str, volume: Volume, *, read_only: bool) -> Mount:
+        """Mounts the volume's replacement if it has one, or else the original, which is always read-only."""
+        replacement = self._run_volumes.get(_storage_key(name, volume))
+        if replacement is None:
+            return Mount(volume.target, volume.source, "bind", read_only=True)
+        # A copied directory hides the image's content, like the bind mount that it replaces.
+        no_copy = volume.no_copy or self._copies_directory(volume)
+        return Mount(volume.target, replacement.name, read_only=read_only, no_copy=no_copy, labels=self._labels)
 
     def _written_below(self, name: str) -> list[Volume]:
-        """Returns extra volumes for where other services write inside one of this service's read-only bind mounts.
+        """Returns the extra volumes that let a service see what others write below its read-only bind mounts.
 
-        They write to a copy, which this service would not see otherwise."""
+        If it mounts ./site:/www:ro, and another service writes to a copy of ./site/img, it gets that at /www/img."""
         extra: list[Volume] = []
-        for outer in self._declared[name]:
-            if outer.kind != "bind" or not outer.read_only:
-                continue
-            for inner in self._roots:
+        read_only_binds = [bind for bind in self._binds_of([name]) if bind.read_only]
+        for outer in read_only_binds:
+            for inner in self._binds.roots:
+                if not inner.source.startswith(f"{outer.source}/") or not os.path.isdir(inner.source):
+                    continue
                 target = _rebase(inner, outer, outer.target)
-                # The service does not see that place if one of its other mounts covers it.
-                deeper = [each for each in (*self._declared[name], *extra) if len(each.target) > len(outer.target)]
-                is_hidden = any(Path(target).is_relative_to(each.target) for each in deeper)
-                if inner.source.startswith(f"{outer.source}/") and os.path.isdir(inner.source) and not is_hidden:
+                deeper = [mount for mount in (*self._declared[name], *extra) if len(mount.target) > len(outer.target)]
+                is_hidden = any(Path(target).is_relative_to(mount.target) for mount in deeper)
+                if not is_hidden:
                     extra.append(replace(inner, target=target, read_only=True))
         return extra
 
@@ -166,16 +203,16 @@ class Volumes:
             raise BadInput(
                 f"{directory} of {name} cannot be emptied, because it is read-only or shared by several nodes."
             )
-        return [mount for mount in self.mounts(name, on_disk=True) if directory.is_relative_to(mount["Target"])]
+        return [mount for mount in self.mounts(name) if directory.is_relative_to(mount["Target"])]
 
     def copy_directories(self, client: docker.DockerClient, name: str, container: str) -> None:
         """Fills the volumes that replace a service's bind-mounted directories. Raises BadInput or DockerException."""
         for volume in self._binds_to_fill(name):
-            key = _key(name, volume)
+            key = _storage_key(name, volume)
             # The volume is filled here and not at its target, where other volumes may be mounted over parts of it.
             place = f"{_SEED}/{self._run_volumes[key].name}"
-            inner = [each for volumes in self._declared.values() for each in volumes if self._is_inside(each, volume)]
-            missing = [_rebase(each, volume, place) for each in inner if not os.path.exists(each.source)]
+            inner = [bind for bind in self._binds_of(self._declared) if self._binds.is_inside(bind, volume)]
+            missing = [_rebase(bind, volume, place) for bind in inner if not os.path.exists(bind.source)]
             if self._copies_directory(volume):
                 _upload(client, container, replace(volume, target=place))
             _create_directories(client, container, missing)
@@ -186,12 +223,8 @@ class Volumes:
 
     def _binds_to_fill(self, name: str) -> list[Volume]:
         """Returns the bind mounts whose replacements are filled through this service's container, each once."""
-        binds = {each.source: each for each in self._declared[name] if each.kind == "bind" and self._needs_volume(each)}
-        return [each for each in binds.values() if self._run_volumes[_key(name, each)].filled_by == name]
-
-    def _is_inside(self, inner: Volume, outer: Volume) -> bool:
-        found = self._outer.get(_key("", inner))  # the key of a bind mount does not depend on the service
-        return found is not None and found.source == outer.source
+        binds = {bind.source: bind for bind in self._binds_of([name]) if self._needs_volume(bind)}
+        return [bind for bind in binds.values() if self._run_volumes[_storage_key(name, bind)].filled_by == name]
 
     def copy_files(self, client: docker.DockerClient, name: str, container: str) -> None:
         """Copies a service's writable and inline files into its container. Raises BadInput or DockerException."""
@@ -220,9 +253,9 @@ class Volumes:
     def _copies_file(self, name: str, volume: Volume) -> bool:
         if volume.kind != "bind":
             return volume.kind == "inline"
-        has_writable_root = not self._project.services[name].host_options.get("read_only")
-        is_nested = _key(name, volume) in self._outer
-        return os.path.isfile(volume.source) and volume.copied and has_writable_root and not is_nested
+        is_container_writable = not self._project.services[name].host_options.get("read_only")
+        is_separate_file = os.path.isfile(volume.source) and not self._binds.enclosing_root(volume)
+        return is_separate_file and volume.copied and is_container_writable
 
     def _needs_volume(self, volume: Volume) -> bool:
         """Returns True if the run replaces a mount by a fresh volume."""
@@ -230,18 +263,7 @@ class Volumes:
             return volume.kind == "volume"
         is_missing = not os.path.exists(volume.source)
         is_copied_directory = os.path.isdir(volume.source) and volume.copied
-        is_nested = _key("", volume) in self._outer
-        return (is_missing or is_copied_directory) and not is_nested
-
-
-def _key(service: str, volume: Volume) -> str:
-    """Identifies the storage behind a mount, which services may share. Only an anonymous volume needs `service`."""
-    return f"{volume.kind}:{volume.source}" if volume.source else f"{service}@{volume.target}"
-
-
-def _rebase(inner: Volume, outer: Volume, directory: str) -> str:
-    """Returns where the source of `inner` is, given that the source of `outer`, which contains it, is `directory`."""
-    return os.path.join(directory, os.path.relpath(inner.source, outer.source))
+        return (is_missing or is_copied_directory) and not self._binds.enclosing_root(volume)
 
 
 def _create_directories(client: docker.DockerClient, container: str, paths: Sequence[str]) -> None:
