@@ -72,6 +72,7 @@ class ShellResets:
         return evidence({"silenced": dict(Counter(each.link.label for each in connections))}, [])
 
     async def end(self, fault: str) -> Evidence:
+        """Stops the resets of `begin`. For a fault of `silence`, it only counts the dropped packets."""
         if (repetition := self._repetitions.pop(fault, None)) is not None:
             repetition.cancel()
         if fault not in self._silenced:

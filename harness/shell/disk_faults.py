@@ -36,7 +36,7 @@ from raftstorm.harness.shell.execution import (
 )
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import POLL_INTERVAL_S, STATUS_TIMEOUT_S, ShellProcesses, running_pid
-from raftstorm.harness.shell.process_state import GONE, signal
+from raftstorm.harness.shell.process_state import GONE, UNTIL_GONE, signal
 from raftstorm.harness.shell.server import log_tail, node_pid, start_node
 from raftstorm.harness.world import World
 
@@ -67,7 +67,6 @@ _EXPECTED_ERRORS: Final = {
 }
 """The probe step that must fail for each failure, and its errno."""
 _FAULTS: Final = ("sync_s", "stalled", *(name for setting in _SETTINGS.values() for name in setting))
-_HEALTHY_PROBE: Final = {"write": "ok", "sync": "ok", "read": "ok"}
 _MIN_SYNC_FRACTION: Final = 0.75
 """The file system makes a slow sync take at least four fifths of the requested time."""
 _NO_RESPONSE_EXIT_CODE: Final = 2
@@ -216,6 +215,7 @@ class DiskCapability(NodeCapability):
 
 class ShellPower(DiskCapability):
     semantics = LINUX
+    """The rules for which unsynced changes a power failure may lose."""
 
     def strict(self) -> ShellPower:
         strict = copy(self)
@@ -223,8 +223,18 @@ class ShellPower(DiskCapability):
         return strict
 
     async def cut(self, names: Collection[str], *, after_effects: int | None = None, torn: Torn = False) -> Evidence:
-        everywhere = self._nodes.keys() <= set(names)
-        return await self._each(names, lambda node: self._cut(node, after_effects, torn, everywhere), "cut")
+        cuts_all_nodes = self._nodes.keys() <= set(names)
+
+        async def cut_node(node: Node) -> Details:
+            # A supporting node that has written nothing, such as a cache, must not make a total outage ineffective.
+            is_supporting = node.layout.supporting_ports is not None
+            may_be_unused = node.layout.data_optional or (cuts_all_nodes and is_supporting)
+            if may_be_unused and not await self._is_disk_used(node):  # there is no disk call to wait for
+                return await self._cut(node, after_effects=None, torn=False)
+            await self._check_disk_used(node)
+            return await self._cut(node, after_effects, torn)
+
+        return await self._each(names, cut_node, "cut")
 
     async def restore(self, names: Collection[str]) -> Evidence:
         return await self._restart_after(await self._each(names, self._switch_on, "restore"), names)
@@ -232,22 +242,14 @@ class ShellPower(DiskCapability):
     async def verify_healed(self) -> Evidence:
         return await self._each(self._nodes, self._verify, "verify")
 
-    async def _cut(self, node: Node, after_effects: int | None, torn: Torn, everywhere: bool) -> Details:
-        """Cuts one node's power: during a sync if `torn`, after `after_effects` disk calls, or else at once.
-
-        `everywhere` is True if all nodes lose power together."""
-        # A supporting node that has written nothing, such as a cache, must not make a failure everywhere ineffective.
-        may_be_unused = node.layout.data_optional or (everywhere and node.layout.supporting_ports is not None)
-        if may_be_unused and not await self._is_disk_used(node):
-            after_effects, torn = None, False  # there is no disk operation to wait for
-        else:
-            await self._check_disk_used(node)
+    async def _cut(self, node: Node, after_effects: int | None, torn: Torn) -> Details:
+        """Cuts one node's power: during a sync if `torn`, after `after_effects` disk calls, or else at once."""
         pid = await running_pid(self._system, node)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
         start_ns = self._world.now()
         outage = await self._request_cut(node, {**command, "within_s": OPERATION_WAIT_S})
         outage |= took_effect(self._world, start_ns)
-        state = await signal(node, pid, "KILL", "''|Z|X")
+        state = await signal(node, pid, "KILL", UNTIL_GONE)
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
         if torn and not outage["at_work"]:  # the timeout cut the power, rather than a call of the server
@@ -261,15 +263,14 @@ class ShellPower(DiskCapability):
         return {"pid": pid, "state": state, **outage}
 
     async def _request_cut(self, node: Node, command: dict[str, Any]) -> Details:
-        """Asks the disk to cut the power, and returns its report.
-
-        An --image may have the disk of an earlier release. That disk rejects `strict` and `any_byte`, so the request
-        is repeated without them. It reports no semantics, and always has those of POSIX."""
+        """Asks the disk to cut the power, and returns its report."""
         if self.semantics != LINUX:
-            with suppress(FaultError):
-                variant = "strict" if self.semantics == POSIX else "any_byte"
-                return (await request_disk(node, {**command, variant: True}))[0]
-        return {SEMANTICS: POSIX} | (await request_disk(node, command))[0]
+            option = "strict" if self.semantics == POSIX else "any_byte"
+            with suppress(FaultError):  # an --image may have the disk of an earlier release, which rejects the option
+                [report] = await request_disk(node, {**command, option: True})
+                return report
+        [report] = await request_disk(node, command)
+        return {SEMANTICS: POSIX} | report  # such an earlier disk reports no semantics, and has those of POSIX
 
     async def _switch_on(self, node: Node) -> Details:
         await request_disk(node, POWER_ON)
@@ -280,6 +281,66 @@ class ShellPower(DiskCapability):
         if status["off"]:
             raise FaultError(f"{node.name} has no power")
         return {"off": False}
+
+
+class SyncedFile(NamedTuple):
+    """A file with `size` synced bytes.
+
+    The first `settled` bytes were already durable before the last sync that extended it."""
+
+    path: str
+    size: int
+    settled: int
+
+
+class Damage(NamedTuple):
+    """A bit flip at `byte`, or a truncation there if `bit` is None."""
+
+    path: str
+    byte: int
+    bit: int | None
+
+
+def choose_damage(
+    files: Iterable[SyncedFile], corruption: Corruption, rng: Random, among: Sequence[str] = ANY
+) -> Damage | None:
+    """Chooses random damage in a file that matches one of the patterns, or returns None if there is none.
+
+    The pattern is chosen first, so that a snapshot is hit as often as all log segments together. Damage at the end of
+    the newest log file looks like a torn write, which a correct system discards. So the last file by path is never
+    truncated, and its bits are flipped only before data that was synced later.
+    """
+    by_path = sorted(files)
+    if not by_path:
+        return None
+    *older, last = by_path
+    candidates = [(file.path, file.size) for file in older]
+    if corruption is Corruption.BIT_FLIP:
+        candidates.append((last.path, last.settled))
+
+    def matching(pattern: str) -> list[tuple[str, int]]:
+        return [(path, size) for path, size in candidates if size and fnmatchcase(path, pattern)]
+
+    groups = [group for group in map(matching, among) if group]
+    if not groups:
+        return None
+    path, size = rng.choice(rng.choice(groups))
+    return Damage(path, rng.randrange(size), rng.randrange(8) if corruption is Corruption.BIT_FLIP else None)
+
+
+def file_patterns(system: System, file_kind: FileKind | None) -> Sequence[str]:
+    """Returns the system's glob patterns for one kind of file, or for all kinds."""
+    declared = traits(system).files
+    if file_kind is None:
+        return list(declared.values()) if declared else ANY
+    return [declared[file_kind]] if declared else ()
+
+
+def majority_error(damaged: Collection[str], nodes: Collection[str]) -> str | None:
+    """Returns an error message unless the damaged nodes are a minority."""
+    if 2 * len(damaged) < len(nodes):
+        return None
+    return f"{', '.join(sorted(damaged))} would be damaged together, and the other copies have to be a majority"
 
 
 class CorruptibleDisks(DiskCapability, ABC):
@@ -361,15 +422,19 @@ class ShellDisks(CorruptibleDisks):
 
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
         await self._check_disk_used(node)
-        restarts = failure is DiskFailure.READS  # a running server may never read its files, but a starting one must
-        process = await self._kill(node) if restarts else {"pid": await node_pid(self._system, node)}
+        if failure is DiskFailure.READS:  # a running server may never read its files, but a starting one must
+            killed = await self._kill(node)
+            probe = await self._inject_and_probe(node, failure)
+            return {**killed, "probe": probe, **await self._try_start(node)}
+        return {"pid": await node_pid(self._system, node), "probe": await self._inject_and_probe(node, failure)}
+
+    async def _inject_and_probe(self, node: Node, failure: DiskFailure) -> Details:
         _, probe = await request_disk(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
         self._failed.add(node.name)
         step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
             raise FaultError(f"{node.name}: the probe's {step} returned {probe[step]} instead of {error}")
-        started = await self._try_start(node) if restarts else {}
-        return {**process, "probe": probe, **started}
+        return probe
 
     async def _synced_files(self, node: Node) -> Sequence[SyncedFile]:
         [response] = await request_disk(node, {"do": "files"})
@@ -383,9 +448,9 @@ class ShellDisks(CorruptibleDisks):
         repaired, before, probe = await request_disk(node, REPAIR, _CLEAR_FAULTS, PROBE)
         self._check_healthy(node, probe)
         sync_stats = {name: before[name] for name in ("syncs", "syncs_failed", "slowest_sync_s")}
-        return {**repaired, **sync_stats, "probe": probe, **await self._kill_if_disabled(node)}
+        return {**repaired, **sync_stats, "probe": probe, **await self._kill_if_unresponsive(node)}
 
-    async def _kill_if_disabled(self, node: Node) -> Details:
+    async def _kill_if_unresponsive(self, node: Node) -> Details:
         """Kills a server that stopped serving at a disk error but did not exit, so that it is restarted too."""
         if node.name not in self._failed:
             return {}
@@ -404,65 +469,6 @@ class ShellDisks(CorruptibleDisks):
         return {"probe": probe}
 
     def _check_healthy(self, node: Node, probe: Details) -> None:
-        failures = {step: probe[step] for step in _HEALTHY_PROBE if probe[step] != _HEALTHY_PROBE[step]}
+        failures = {step: probe[step] for step in ("write", "sync", "read") if probe[step] != "ok"}
         if failures:
             raise FaultError(f"{node.name}: the disk is not repaired: {failures}")
-
-
-class SyncedFile(NamedTuple):
-    """A file with `size` synced bytes.
-
-    The first `settled` bytes were already durable before the last sync that extended it."""
-
-    path: str
-    size: int
-    settled: int
-
-
-class Damage(NamedTuple):
-    """A bit flip at `byte`, or a truncation there if `bit` is None."""
-
-    path: str
-    byte: int
-    bit: int | None
-
-
-def choose_damage(
-    files: Iterable[SyncedFile], corruption: Corruption, rng: Random, among: Sequence[str] = ANY
-) -> Damage | None:
-    """Chooses random damage in a file that matches one of the patterns, or returns None if there is none.
-
-    The pattern is chosen first, so that a snapshot is hit as often as all log segments together. Damage at the end of
-    the newest log file looks like a torn write, which a correct system discards. So the last file by path is never
-    truncated, and its bits are flipped only before data that was synced later.
-    """
-    by_path = sorted(files)
-    if not by_path:
-        return None
-    *older, last = by_path
-    candidates = [(file.path, file.size) for file in older]
-    if corruption is Corruption.BIT_FLIP:
-        candidates.append((last.path, last.settled))
-
-    def matching(pattern: str) -> list[tuple[str, int]]:
-        return [(path, size) for path, size in candidates if size and fnmatchcase(path, pattern)]
-
-    groups = [group for group in map(matching, among) if group]
-    if not groups:
-        return None
-    path, size = rng.choice(rng.choice(groups))
-    return Damage(path, rng.randrange(size), rng.randrange(8) if corruption is Corruption.BIT_FLIP else None)
-
-
-def file_patterns(system: System, file_kind: FileKind | None) -> Sequence[str]:
-    """Returns the system's glob patterns for one kind of file, or for all kinds."""
-    if files := traits(system).files:
-        return [*files.values()] if file_kind is None else [files[file_kind]]
-    return ANY if file_kind is None else ()
-
-
-def majority_error(damaged: Collection[str], nodes: Collection[str]) -> str | None:
-    """Returns an error message unless the damaged nodes are a minority."""
-    if 2 * len(damaged) < len(nodes):
-        return None
-    return f"{', '.join(sorted(damaged))} would be damaged together, and the other copies have to be a majority"

@@ -1,7 +1,8 @@
-"""Finds out whether a node is up, including a node of a supporting role, to which the system's client cannot talk.
+"""Finds out whether a node is up. How depends on its `layout.supporting_ports`:
 
-A node's `supporting_ports` are None if it serves clients. Otherwise they are the ports on which it listens. For a
-worker, they are empty.
+None        the node serves clients: ask the system's client
+some ports  a supporting node, such as a lock service: check that it listens on one of them
+empty       a supporting node without ports, a *worker*: check that it has connected to something
 """
 
 from __future__ import annotations
@@ -49,9 +50,7 @@ async def node_status(world: World, system: System, node: Node, *, timeout_s: fl
 
 
 async def _is_up(system: System, node: Node) -> bool:
-    """Returns whether a supporting node has finished starting. Before that, a fault would test nothing.
-
-    A worker has no port, so it is up once it has connected to something."""
+    """Returns whether a supporting node has finished starting. Before that, a fault would test nothing."""
     is_worker = not node.layout.supporting_ports
     if is_worker:
         wait_s = max(MIN_CONNECT_WAIT_S, CONNECT_WAIT_SHARE * traits(system).startup_timeout_s)
@@ -62,9 +61,11 @@ async def _is_up(system: System, node: Node) -> bool:
 async def is_listening(node: Node) -> bool:
     """Returns whether the server listens on its client port, or on one of its `supporting_ports`."""
     ports = [node.layout.client_port] if node.layout.supporting_ports is None else node.layout.supporting_ports
+    if not ports:  # a worker
+        return True
     any_port = "|".join(f"{port:04X}" for port in ports)
     find_listener = f"grep -qsE ':({any_port}) [0-9A-F]+:0000 {_LISTEN} ' /proc/net/tcp /proc/net/tcp6"
-    return not ports or (await node.control.run(find_listener)).exit_code == 0
+    return (await node.control.run(find_listener)).exit_code == 0
 
 
 async def wake(world: World, system: System, node: Node, *, timeout_s: float) -> None:

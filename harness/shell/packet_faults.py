@@ -12,8 +12,10 @@ Pings cannot show a hold. Its evidence is the number of held packets, as counted
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
+from dataclasses import dataclass, field
 from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import AFFECTED
@@ -52,8 +54,17 @@ BANDWIDTH_TOLERANCE: Final = 1.3
 ExpectedAndTotal = tuple[Impairment, Impairment]
 """The impairment to verify on a link, and the link's total impairment."""
 PingStats = dict[str, Any]
-"""The ping statistics of one link. "shown" is True if the pings showed the expected effects, and the first element of
-"round_trip_ms" is the fastest round trip."""
+"""The ping statistics of one link. "shown" is True if the pings showed the expected effects."""
+
+
+@dataclass
+class _Counters:
+    """What the nodes had counted at the start and at the end of one fault."""
+
+    kernel_at_start: dict[str, dict[str, Any]] = field(default_factory=dict)
+    checksum_errors_at_start: dict[str, int] = field(default_factory=dict)
+    affected_at_end: Details = field(default_factory=dict)
+    """Kept for further attempts to heal, because removing the rules discards their counters."""
 
 
 class ShellPackets:
@@ -67,12 +78,7 @@ class ShellPackets:
         """Faults that were removed but whose healing is not verified yet."""
         self._locks = {name: Lock(world) for name in self._nodes}
         """Serialises updates per node, so that the latest one wins."""
-        self._initial_kernel_counters: dict[str, dict[str, Any]] = {}
-        """The kernel counters at the start of each fault, by node."""
-        self._initial_checksum_errors: dict[str, dict[str, int]] = {}
-        """The ICMP checksum errors at the start of each fault, by node."""
-        self._affected: dict[str, Details] = {}
-        """The affected packets of each fault that is being healed. Removing its rules discards their counters."""
+        self._counters: dict[str, _Counters] = defaultdict(_Counters)
         self._baseline_ms: dict[Link, float] = {}
         """The fastest round trip of each link without faults."""
         self._baseline_lock = Lock(world)
@@ -93,26 +99,33 @@ class ShellPackets:
         return await self._on_targets(fault, lambda name: self._verify_rules(name, fault), "verify")
 
     async def heal(self, fault: str) -> Evidence:
+        removal = await self._remove_and_count(fault)
+        if not removal.effective:
+            return removal
+        links = self._impairments.get(fault, {})
+        freed_links = [link for link in links if self._total_impairment(link) is NO_IMPAIRMENT]
+        try:
+            measured, errors = await self._verify_unimpaired(freed_links)
+        except FaultError as error:
+            return evidence(removal.details, [str(error)])
+        details = removal.details | {"links": by_link(measured)} | self._counters[fault].affected_at_end
+        if not errors:  # otherwise it stays in `_healing`, to be verified again
+            self._impairments.pop(fault, None)
+            self._counters.pop(fault)
+            self._healing.discard(fault)
+        return evidence(details, errors)
+
+    async def _remove_and_count(self, fault: str) -> Evidence:
+        counters = self._counters[fault]
         if not self._is_hold(fault):
             with suppress(FaultError):  # the rules are gone if adding them failed, or if this is not the first attempt
-                self._affected[fault] = await self._count_affected(fault)
+                counters.affected_at_end = await self._count_affected(fault)
         self._healing.add(fault)
-        removed = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
-        if not removed.effective:
-            return removed
-        links = self._impairments.get(fault, {})
-        if self._is_hold(fault):
-            self._affected.setdefault(fault, {AFFECTED: _held_packets(links, removed.details["nodes"])})
-        try:
-            measured, errors = await self._verify_unimpaired(
-                link for link in links if self._total_impairment(link) is NO_IMPAIRMENT
-            )
-        except FaultError as error:
-            return evidence(removed.details, [str(error)])
-        details = removed.details | {"links": by_link(measured)} | self._affected.get(fault, {})
-        if not errors:  # otherwise it stays in `_healing`, to be verified again
-            self._forget(fault)
-        return evidence(details, errors)
+        removal = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
+        if self._is_hold(fault) and removal.effective:  # the nodes report held packets when they release them
+            held = _held_packets(self._impairments[fault], removal.details["nodes"])
+            counters.affected_at_end.setdefault(AFFECTED, held)
+        return removal
 
     async def verify_healed(self) -> Evidence:
         checks = {name: self._queue.leftovers(name) for name in self._nodes}
@@ -129,19 +142,9 @@ class ShellPackets:
     def _is_hold(self, fault: str) -> bool:
         return any(impairment.connection for impairment in self._impairments.get(fault, {}).values())
 
-    def _forget(self, fault: str) -> None:
-        for by_fault in (
-            self._impairments,
-            self._initial_kernel_counters,
-            self._initial_checksum_errors,
-            self._affected,
-        ):
-            by_fault.pop(fault, None)
-        self._healing.discard(fault)
-
     async def _impair(self, fault: str, links: Sequence[Link]) -> Evidence:
         corrupted = {link.target for link in links if self._impairments[fault][link].corrupt}
-        self._initial_checksum_errors[fault] = await self._checksum_errors(corrupted)
+        self._counters[fault].checksum_errors_at_start = await self._checksum_errors(corrupted)
         start_ns = self._world.now()
         applied = await self._on_targets(fault, lambda name: self._add(name, fault), "impair")
         if not applied.effective:
@@ -149,10 +152,7 @@ class ShellPackets:
         timing = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3), **took_effect(self._world, start_ns)}
         if self._is_hold(fault):
             return evidence(applied.details | timing | {AFFECTED: by_link(dict.fromkeys(links, 0))}, [])
-        deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
-        result = await self._verify(fault, links)
-        while not result.effective and self._world.now() < deadline_ns:
-            result = await self._verify(fault, links)
+        result = await self._verify_with_retries(fault, links)
         details = applied.details | timing | result.details | await self._count_affected(fault)
         return Evidence(effective=result.effective, details=details, reason=result.reason)
 
@@ -162,10 +162,17 @@ class ShellPackets:
         counts = {name: self._queue.count_queued(name, fault, _sources(links, name)) for name in targets}
         return affected_evidence(await gather(self._world, counts, name="count"))
 
+    async def _verify_with_retries(self, fault: str, links: Sequence[Link]) -> Evidence:
+        deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
+        while True:
+            result = await self._verify(fault, links)
+            if result.effective or self._world.now() >= deadline_ns:
+                return result
+
     async def _verify(self, fault: str, links: Sequence[Link]) -> Evidence:
         """Measures a fault's effects on its links, except where another fault's partition or clog hides them."""
-        expected = self._impairments[fault]
-        total = {link: self._total_impairment(link) for link in links}
+        expected = self._impairments[fault]  # of this fault alone
+        total = {link: self._total_impairment(link) for link in links}  # of all faults together
         measured = await self._measure(expected, total)
         cut = await self._partitioned(link for link in links if not measured[link]["answered"])
         clogged_by_others = [link for link in links if total[link].clogged and not expected[link].clogged]
@@ -194,7 +201,7 @@ class ShellPackets:
             response = await self._queue.add_fault(
                 name, fault, _sources(self._impairments[fault], name), self._totals_by_source(name)
             )
-            self._initial_kernel_counters.setdefault(fault, {})[name] = response.pop("kernel", {})
+            self._counters[fault].kernel_at_start[name] = response.pop("kernel", {})
             return response
 
     async def _verify_rules(self, name: str, fault: str) -> Details:
@@ -204,7 +211,7 @@ class ShellPackets:
     async def _remove(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
             response = await self._queue.remove_fault(name, fault, self._totals_by_source(name))
-            before = self._initial_kernel_counters.get(fault, {}).get(name, {})
+            before = self._counters[fault].kernel_at_start.get(name, {})
             after = response.pop("kernel", {})
             increases = {counter: value - before.get(counter, value) for counter, value in after.items()}
             return response | {"kernel": increases}
@@ -233,19 +240,16 @@ class ShellPackets:
     # Verification
 
     async def _measure_baseline(self) -> None:
-        """Measures the baseline of the unimpaired links that have none yet.
-
-        After the first measurement, missing baselines are added only while no fault is active."""
-        unknown = [
-            link
-            for link in self._all_links()
-            if link not in self._baseline_ms and self._total_impairment(link) is NO_IMPAIRMENT
-        ]
-        if not unknown or (self._baseline_ms and self._impairments):
+        """Measures the baseline of the unimpaired links that have none yet."""
+        if self._baseline_ms and self._impairments:  # gaps in the baseline are filled only while no fault is active
             return
-        for link, measured in (await self._measure_unimpaired(unknown)).items():
-            if "round_trip_ms" in measured:
-                self._baseline_ms[link] = measured["round_trip_ms"][0]
+        unimpaired = [link for link in self._all_links() if self._total_impairment(link) is NO_IMPAIRMENT]
+        unmeasured = [link for link in unimpaired if link not in self._baseline_ms]
+        if not unmeasured:
+            return
+        for link, stats in (await self._measure_unimpaired(unmeasured)).items():
+            if "round_trip_ms" in stats:
+                self._baseline_ms[link] = _fastest_ms(stats)
 
     async def _measure_unimpaired(self, links: Iterable[Link]) -> dict[Link, PingStats]:
         """Pings links that should have no impairment. "shown" then means that the pings returned normally."""
@@ -288,7 +292,7 @@ class ShellPackets:
     async def _new_checksum_errors(self, fault: str, targets: Collection[str]) -> dict[str, int]:
         """Returns each target's ICMP checksum errors since the fault began."""
         now = await self._checksum_errors(targets)
-        return {name: now[name] - self._initial_checksum_errors[fault][name] for name in now}
+        return {name: now[name] - self._counters[fault].checksum_errors_at_start[name] for name in now}
 
     async def _checksum_errors(self, targets: Collection[str]) -> dict[str, int]:
         reads = {name: run(self._nodes[name], "grep ^Icmp: /proc/net/snmp") for name in sorted(targets)}
@@ -307,7 +311,7 @@ class ShellPackets:
         if not measured["shown"]:
             return False
         baseline_ms = self._baseline_ms.get(link)
-        return baseline_ms is None or measured["round_trip_ms"][0] <= baseline_ms + BASELINE_TOLERANCE_S * 1000
+        return baseline_ms is None or _fastest_ms(measured) <= baseline_ms + BASELINE_TOLERANCE_S * 1000
 
     def _all_links(self) -> list[Link]:
         return [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
@@ -322,19 +326,20 @@ def _sources(links: Iterable[Link], target: str) -> list[str]:
     return sorted(link.source for link in links if link.target == target)
 
 
+def _fastest_ms(stats: PingStats) -> float:
+    return float(stats["round_trip_ms"][0])
+
+
 def missing_effect(measured: PingStats, expected: Impairment, total: Impairment) -> str | None:
     """Describes an expected effect that the measurement does not show, or returns None."""
     if not measured["shown"]:
         return f"did not show {', '.join(expected.as_dict())}: {measured}"
     min_ms = 1000 * (total.delay_s - total.jitter_s)
-    fastest_ms = measured["round_trip_ms"][0] if "round_trip_ms" in measured else None  # None if all pings were lost
-    if not total.clogged and fastest_ms is not None and fastest_ms < min_ms / DELAY_TOLERANCE:
-        return f"takes {fastest_ms:g} ms, not {min_ms:g} ms or more"
-    if (
-        expected.bytes_per_s
-        and not expected.clogged
-        and measured["bytes_per_s"] > BANDWIDTH_TOLERANCE * expected.bytes_per_s
-    ):
+    can_check_delay = "round_trip_ms" in measured and not total.clogged
+    if can_check_delay and _fastest_ms(measured) < min_ms / DELAY_TOLERANCE:
+        return f"takes {_fastest_ms(measured):g} ms, not {min_ms:g} ms or more"
+    can_check_bandwidth = expected.bytes_per_s and not expected.clogged
+    if can_check_bandwidth and measured["bytes_per_s"] > BANDWIDTH_TOLERANCE * expected.bytes_per_s:
         return f"carries {measured['bytes_per_s']:g} bytes per second, not {expected.bytes_per_s:g}"
     return None
 

@@ -47,10 +47,9 @@ class ShellNetwork:
         self._detector = detector
         self._nodes = by_name(nodes)
         self._cuts: dict[str, frozenset[Link]] = {}
-        self._affected: dict[str, Details] = {}
-        """The affected traffic of each fault that is being healed. Removing its rules discards their counters."""
-        self._unblocked: dict[str, Details] = {}
-        """When the rules of each fault that is being healed were removed."""
+        # Healing may take several attempts, but only the first finds the rules. So what it saw is kept, by fault.
+        self._final_traffic: dict[str, Details] = {}
+        self._removal_times: dict[str, Details] = {}
 
     async def cut(self, fault: str, links: Collection[Link]) -> Evidence:
         # Recorded first, so that a partly applied cut is healed too.
@@ -66,11 +65,10 @@ class ShellNetwork:
         start_ns = self._world.now()
         await gather(self._world, blocks, name="cut")
         blocked = took_effect(self._world, start_ns)
-        result = await self._verify_cut(fault, links, sources)
-        for _ in range(MAX_VERIFY_ATTEMPTS - 1):
+        for _ in range(MAX_VERIFY_ATTEMPTS):
+            result = await self._verify_cut(fault, links, sources)
             if result.effective:
                 break
-            result = await self._verify_cut(fault, links, sources)
         if bypasses := await self._bypasses(fault, links):
             return evidence(result.details | {BYPASS: bypasses}, [f"traffic bypasses the partition: {bypasses[0]}"])
         return Evidence(effective=result.effective, details={**result.details, **blocked}, reason=result.reason)
@@ -82,18 +80,20 @@ class ShellNetwork:
         self, fault: str, links: frozenset[Link], sources: Mapping[str, Mapping[str, Node]]
     ) -> Evidence:
         outcomes = await self._probe(links, CUT_PROBE_S)
-        traffic = await self._count(fault, sources)  # what the rules have blocked, by target and source
+        traffic = await self._count_blocked(fault, sources)  # by target and source
         reached = [f"{link.source} still reaches {link.target}" for link in outcomes if outcomes[link] != SILENT]
         unverified = [
             f"{link.target} has dropped nothing from {link.source}"
             for link in sorted(links)
-            if not traffic[link.target][link.source].total and not self._others_cut(link, fault)
+            if not traffic[link.target][link.source].total and not self._is_cut_by_other(link, fault)
         ]
         totals = {target: {source: each.total for source, each in traffic[target].items()} for target in traffic}
         details = {"probes": by_link(outcomes), self._barrier.counter_key: totals, **affected_evidence(traffic)}
         return evidence(details, reached + unverified)
 
-    async def _count(self, fault: str, sources: Mapping[str, Mapping[str, Node]]) -> dict[str, Mapping[str, Traffic]]:
+    async def _count_blocked(
+        self, fault: str, sources: Mapping[str, Mapping[str, Node]]
+    ) -> dict[str, Mapping[str, Traffic]]:
         counts = {name: self._barrier.held(self._nodes[name], fault, sources[name]) for name in sources}
         return await gather(self._world, counts, name="count")
 
@@ -104,34 +104,40 @@ class ShellNetwork:
             return evidence({}, [str(error)])
         if healed.effective:
             self._cuts.pop(fault, None)
-            self._affected.pop(fault, None)
-            self._unblocked.pop(fault, None)
+            self._final_traffic.pop(fault, None)
+            self._removal_times.pop(fault, None)
         return healed
 
     async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
-        sources = self._sources_by_target(links)
         bypasses = await self._bypasses(fault, links)
+        removal = await self._remove_rules(fault, links)
+        rule_errors = await self._remaining_rule_errors(fault, links)
+        outcomes = await self._probe(self._links_cut_only_by(links, fault), HEALED_PROBE_S)
+        details: Details = {"probes": by_link(outcomes), "rules_left": rule_errors}
+        if bypasses:
+            details[BYPASS] = bypasses
+        return evidence(details | removal, rule_errors + unreachable_errors(outcomes))
+
+    async def _remove_rules(self, fault: str, links: frozenset[Link]) -> Details:
+        """Returns when the rules were first removed, and how much traffic they had blocked."""
+        sources = self._sources_by_target(links)
         with suppress(FaultError):  # the rules are gone if the cut failed, or if this is not the first attempt
-            self._affected[fault] = affected_evidence(await self._count(fault, sources))
+            self._final_traffic[fault] = affected_evidence(await self._count_blocked(fault, sources))
         unblocks = {target: self._barrier.unblock(self._nodes[target], fault) for target in sources}
         start_ns = self._world.now()
         await gather(self._world, unblocks, name="heal")
-        # Only the first attempt's time counts, because a later one finds the rules already gone.
-        unblocked = self._unblocked.setdefault(fault, took_effect(self._world, start_ns))
-        leftovers = await self._leftovers(sources.keys())
-        outcomes = await self._probe(self._uncut(links, fault), HEALED_PROBE_S)
-        rule_errors = [
-            f"{name} still has the rules of {fault}"
-            for name in leftovers
-            if self._barrier.rule_name(fault) in leftovers[name]
-        ]
-        details = {"probes": by_link(outcomes), "rules_left": rule_errors, **({BYPASS: bypasses} if bypasses else {})}
-        return evidence(details | unblocked | self._affected.get(fault, {}), rule_errors + unreachable_errors(outcomes))
+        self._removal_times.setdefault(fault, took_effect(self._world, start_ns))
+        return self._removal_times[fault] | self._final_traffic.get(fault, {})
+
+    async def _remaining_rule_errors(self, fault: str, links: frozenset[Link]) -> list[str]:
+        rules = await self._list_rules(self._sources_by_target(links).keys())
+        nodes = [name for name in rules if self._barrier.rule_name(fault) in rules[name]]
+        return [f"{name} still has the rules of {fault}" for name in nodes]
 
     async def verify_healed(self) -> Evidence:
         pairs = [Link(source, target) for source in self._nodes for target in self._nodes if source != target]
         try:
-            leftovers = await self._leftovers(self._nodes)
+            leftovers = await self._list_rules(self._nodes)
             outcomes = await self._probe(pairs, HEALED_PROBE_S)
         except FaultError as error:
             return evidence({}, [str(error)])
@@ -146,15 +152,16 @@ class ShellNetwork:
             sources.setdefault(target, {})[source] = self._nodes[source]
         return sources
 
-    def _uncut(self, links: Iterable[Link], fault: str) -> list[Link]:
+    def _links_cut_only_by(self, links: Iterable[Link], fault: str) -> list[Link]:
         """Returns the links that no other fault cuts in either direction."""
         return [
             link
             for link in links
-            if not self._others_cut(link, fault) and not self._others_cut(Link(link.target, link.source), fault)
+            if not self._is_cut_by_other(link, fault)
+            and not self._is_cut_by_other(Link(link.target, link.source), fault)
         ]
 
-    def _others_cut(self, link: Link, fault: str) -> bool:
+    def _is_cut_by_other(self, link: Link, fault: str) -> bool:
         return any(link in cut for other, cut in self._cuts.items() if other != fault)
 
     async def _probe(self, links: Iterable[Link], timeout_s: float) -> dict[Link, str]:
@@ -166,7 +173,7 @@ class ShellNetwork:
         outcomes = await gather(self._world, probes, name="probe")
         return {Link(source, target): outcomes[source][target] for source in outcomes for target in outcomes[source]}
 
-    async def _leftovers(self, names: Iterable[str]) -> dict[str, list[str]]:
+    async def _list_rules(self, names: Iterable[str]) -> dict[str, list[str]]:
         return await gather(
             self._world, {name: self._barrier.leftovers(self._nodes[name]) for name in names}, name="rules"
         )

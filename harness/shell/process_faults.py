@@ -17,7 +17,16 @@ from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.shell.execution import Details, FaultError, NodeCapability, python_command, run, took_effect
 from raftstorm.harness.shell.node_status import node_status
-from raftstorm.harness.shell.process_state import GONE, STOPPED, cpu_wait_s, is_ignored_by_pid_1, process_state, signal
+from raftstorm.harness.shell.process_state import (
+    GONE,
+    STOPPED,
+    UNTIL_GONE,
+    UNTIL_RESUMED,
+    cpu_wait_s,
+    is_ignored_by_pid_1,
+    process_state,
+    signal,
+)
 from raftstorm.harness.shell.server import node_pid, start_node
 
 STARTUP_TIMEOUT_S: Final = 10.0
@@ -66,17 +75,15 @@ class ShellProcesses(NodeCapability):
         """Like `docker stop`, signals only the main process, which is responsible for its children."""
         pid = await running_pid(self._system, node)
         name, grace_s = self._stop_settings(node)
-        short_name = name.upper().removeprefix("SIG")
         start_ns = self._world.now()
-        is_ignored = node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name)
-        if not is_ignored:
-            await run(node, f"kill -{shlex.quote(short_name)} {pid}")
-        sent_ns, signalled = self._world.now(), took_effect(self._world, start_ns)
+        await _send_stop_signal(node, pid, name)
+        sent_ns = self._world.now()
+        timing = took_effect(self._world, start_ns)
         has_exited = await self._exits_by(node, pid, sent_ns + grace_s * 1e9)
         waited_s = round((self._world.now() - sent_ns) / 1e9, 3)
         if not has_exited:
             await _kill_process(node, pid)
-        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: not has_exited, **signalled}
+        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: not has_exited, **timing}
 
     def _stop_settings(self, node: Node) -> tuple[str, float]:
         """Returns the signal and the grace period. A container's own settings override the system's."""
@@ -140,7 +147,7 @@ class ShellProcesses(NodeCapability):
     async def _resume(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)
         start_ns = self._world.now()
-        state = await signal(node, pid, "CONT", "[!T]")
+        state = await signal(node, pid, "CONT", UNTIL_RESUMED)
         if state in (STOPPED, GONE):
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGCONT")
         return {"pid": pid, "state": state, **took_effect(self._world, start_ns)}
@@ -155,8 +162,15 @@ class ShellProcesses(NodeCapability):
         return {"pid": pid, "state": state}
 
 
+async def _send_stop_signal(node: Node, pid: int, name: str) -> None:
+    short_name = name.upper().removeprefix("SIG")
+    if node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name):
+        return  # under Compose this process would be PID 1, and the kernel would drop the signal
+    await run(node, f"kill -{shlex.quote(short_name)} {pid}")
+
+
 async def _kill_process(node: Node, pid: int) -> None:
-    if (state := await signal(node, pid, "KILL", "''|Z|X")) != GONE:
+    if (state := await signal(node, pid, "KILL", UNTIL_GONE)) != GONE:
         raise FaultError(f"{node.name}: process {pid} survived SIGKILL in state {state}")
 
 

@@ -10,6 +10,9 @@ from raftstorm.harness.shell.execution import run
 
 GONE: Final = "gone"
 STOPPED: Final = "T"
+UNTIL_GONE: Final = "''|Z|X"
+UNTIL_RESUMED: Final = "[!T]"
+"""Shell patterns for `signal`, which match a state letter."""
 _DEAD: Final = ("Z", "X")
 _SIGKILL: Final = 9
 _POLLS: Final = 150
@@ -50,9 +53,7 @@ async def is_ignored_by_pid_1(node: Node, pid: int, name: str) -> bool:
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
-    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and returns the state.
-
-    The pattern is matched against the output of `state_command`, so "''|Z|X" waits until the process has exited."""
+    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and returns the state."""
     send = f"kill -{name} {pid} 2>/dev/null"
     if node.server is not None:
         # The main process may be only an entrypoint script. The second pass catches a child forked during the first.

@@ -76,8 +76,11 @@ async def is_starting(node: Node, limit_s: float) -> bool:
     It returns False from `limit_s` after the start, since a scheduler may have nothing to do for hours."""
     recent = f"find {node.layout.state} -name {_OPENED_FILE} -newermt '-{round(limit_s)} seconds' -exec cat {{}} +"
     output = await run_checked(node, "count the connections", f"{recent}; {_COUNT_OPENED}")
-    *opened_at_start, opened_now = map(int, output.split())  # the first count is missing after `limit_s`
-    if not opened_at_start or opened_now > opened_at_start[0]:
+    counts = [int(word) for word in output.split()]
+    if len(counts) == 1:  # the file that `mark_start_command` wrote is older than `limit_s`
+        return False
+    opened_at_start, opened_now = counts[0], counts[-1]
+    if opened_now > opened_at_start:
         return False
     sockets = await read_sockets(node)
     return not (sockets.listening or sockets.established)

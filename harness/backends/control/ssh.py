@@ -65,7 +65,7 @@ class SshControl:
         self._reuse_shells = reuse_shells
         self._idle_shells: list[ReusableShell] = []
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix=f"ssh-{endpoint.name}")
-        self._opening = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-open-{endpoint.name}")
+        self._channel_openers = ThreadPoolExecutor(THREADS, thread_name_prefix=f"ssh-open-{endpoint.name}")
         """A separate pool for opening channels, which cannot be cancelled."""
         self._connect_lock = threading.Lock()
         self._transport: paramiko.Transport | None = None
@@ -133,9 +133,9 @@ class SshControl:
             raise self._error(f"could not {action}: {stderr.decode(errors='replace').strip() or f'exit code {code}'}")
 
     async def _execute(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
-        return await self._in_thread(lambda: self._run(command, data, timeout_s))
+        return await self._in_thread(lambda: self._execute_blocking(command, data, timeout_s))
 
-    def _run(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
+    def _execute_blocking(self, command: str, data: bytes, timeout_s: float) -> tuple[int, bytes, bytes]:
         deadline = time.monotonic() + timeout_s
         try:
             if self._reuse_shells and not data:
@@ -151,7 +151,7 @@ class SshControl:
             raise self._error(f"`{_short(command)}` timed out after {timeout_s:g} s") from error
 
     def _run_in_shell(self, command: str, deadline: float) -> tuple[int, bytes, bytes]:
-        shell = self._take_idle_shell() or ReusableShell(self._open(self._connected(deadline), deadline))
+        shell = self._take_idle_shell() or ReusableShell(self._open_channel(deadline))
         try:
             with abort_at_deadline(lambda: _close(shell.channel), deadline):
                 result = shell.run(command)
@@ -198,15 +198,16 @@ class SshControl:
     @contextmanager
     def _channel(self, deadline: float) -> Iterator[paramiko.Channel]:
         """Opens a channel that is closed at the deadline, which unblocks its readers."""
-        channel = self._open(self._connected(deadline), deadline)
+        channel = self._open_channel(deadline)
         try:
             with abort_at_deadline(lambda: _close(channel), deadline):
                 yield channel
         finally:
             _close(channel)
 
-    def _open(self, transport: paramiko.Transport, deadline: float) -> paramiko.Channel:
-        opening = self._opening.submit(transport.open_session, window_size=_WINDOW_BYTES, timeout=math.inf)
+    def _open_channel(self, deadline: float) -> paramiko.Channel:
+        transport = self._ensure_connected(deadline)
+        opening = self._channel_openers.submit(transport.open_session, window_size=_WINDOW_BYTES, timeout=math.inf)
         try:
             return opening.result(seconds_left(deadline))
         except TimeoutError:
@@ -214,7 +215,7 @@ class SshControl:
             opening.cancel()
             raise
 
-    def _connected(self, deadline: float) -> paramiko.Transport:
+    def _ensure_connected(self, deadline: float) -> paramiko.Transport:
         with self._connect_lock:
             if self._transport is None or not self._transport.is_active():
                 self._transport = self._log_in(min(deadline, time.monotonic() + CONNECT_TIMEOUT_S))
@@ -226,7 +227,7 @@ class SshControl:
     def _connect_until(self, deadline: float) -> None:
         while True:
             try:
-                self._connected(deadline)
+                self._ensure_connected(deadline)
                 return
             except (paramiko.SSHException, EOFError, OSError) as error:
                 # A container's published port accepts connections, and drops them, before the daemon listens.
@@ -247,7 +248,7 @@ class SshControl:
         if transport is not None:
             transport.close()
         self._threads.shutdown(wait=True, cancel_futures=True)
-        self._opening.shutdown(wait=True, cancel_futures=True)
+        self._channel_openers.shutdown(wait=True, cancel_futures=True)
 
 
 def _script(command: str, data: bytes) -> str:
@@ -285,15 +286,11 @@ def _read(receive: Callable[[int], bytes]) -> Iterator[bytes]:
 def _exit_code(channel: paramiko.Channel) -> int:
     """Returns the command's exit code. Raises SSHException if the connection broke before the code arrived."""
     channel.status_event.wait()
-    if channel.exit_status < 0 and not _signalled(channel):
+    transport = channel.get_transport()
+    is_connected = transport is not None and transport.is_active()
+    if channel.exit_status < 0 and not is_connected:  # on a live connection, -1 means that a signal killed the command
         raise paramiko.SSHException("it broke before the command ended")
     return channel.exit_status
-
-
-def _signalled(channel: paramiko.Channel) -> bool:
-    """Returns True if exit status -1 means that a signal killed the command, rather than that the connection broke."""
-    transport = channel.get_transport()
-    return transport is not None and transport.is_active()
 
 
 def _short(command: str) -> str:

@@ -53,6 +53,14 @@ class CleanupResult:
         return bool(self.containers or self.networks or self.volumes)
 
 
+def _abandoned(labels: Mapping[str, str]) -> bool:
+    return OWNER_LABEL in labels and not alive(labels[OWNER_LABEL])
+
+
+def _crashed(labels: Mapping[str, str]) -> bool:
+    return _abandoned(labels) and KEEP_LABEL not in labels
+
+
 def clean(*, force: bool = False, images: bool = False) -> Cleanup:
     """Removes the leftovers of earlier runs.
 
@@ -116,18 +124,29 @@ def _sweep(client: docker.DockerClient, matches: LabelFilter, filters: dict[str,
     """Removes containers, then networks and volumes, and adds them to `cleaned`. Returns True if any were found."""
     api = client.api
     containers = _select(api.containers(all=True, filters=filters), matches)
-    remove_container = partial(_remove_container, client)
-    one_by_one = [each for each in containers if _is_connected(each)] if containers and _may_deadlock(client) else []
-    for container in one_by_one:
-        cleaned.containers += _remove_all([container], "Names", remove_container)
-    in_parallel = [each for each in containers if each not in one_by_one]
-    cleaned.containers += _remove_all(in_parallel, "Names", remove_container)
+    for batch in _removal_batches(client, containers):
+        names = [container["Names"][0].lstrip("/") for container in batch]
+        _remove_in_parallel(partial(_remove_container, client), names)
+        cleaned.containers += sorted(names)
+
     networks = _select(api.networks(filters=filters), matches)
-    cleaned.networks += _remove_all(networks, "Id", api.remove_network)
+    _remove_in_parallel(api.remove_network, [network["Id"] for network in networks])
+    cleaned.networks += sorted(network.get("Name") or network["Id"] for network in networks)
+
     volumes = _select(api.volumes(filters=filters)["Volumes"] or [], matches)
     unmount(client, volumes)
-    cleaned.volumes += _remove_all(volumes, "Name", partial(api.remove_volume, force=True))
+    _remove_in_parallel(partial(api.remove_volume, force=True), [volume["Name"] for volume in volumes])
+    cleaned.volumes += sorted(volume["Name"] for volume in volumes)
     return bool(containers or networks or volumes)
+
+
+def _removal_batches(client: docker.DockerClient, containers: list[Mapping[str, Any]]) -> list[list[Mapping[str, Any]]]:
+    """Splits containers into groups that can safely be removed at the same time."""
+    if not containers or not _may_deadlock(client):
+        return [containers]
+    one_by_one = [[container] for container in containers if _is_connected(container)]
+    unconnected = [container for container in containers if not _is_connected(container)]
+    return [*one_by_one, unconnected]
 
 
 def _may_deadlock(client: docker.DockerClient) -> bool:
@@ -147,20 +166,13 @@ def _select(resources: Iterable[Mapping[str, Any]], matches: LabelFilter) -> lis
     return [resource for resource in resources if matches(resource["Labels"] or {})]
 
 
-def _remove_all(resources: list[Mapping[str, Any]], key: str, remove_one: Callable[[str], object]) -> list[str]:
-    """Removes resources in parallel and returns their names. `key` is the field that `remove_one` needs."""
-
-    def remove_it(resource: Mapping[str, Any]) -> str:
-        identity = resource[key]
-        name = identity[0].lstrip("/") if isinstance(identity, list) else identity
+def _remove_in_parallel(remove_one: Callable[[str], object], identifiers: list[str]) -> None:
+    def remove_if_present(identifier: str) -> None:
         with suppress(docker.errors.NotFound):
-            remove_one(name)
-        return str(resource.get("Name") or name)
+            remove_one(identifier)
 
-    if not resources:
-        return []
     with ThreadPoolExecutor(_THREADS) as threads:
-        return sorted(threads.map(remove_it, resources))
+        list(threads.map(remove_if_present, identifiers))  # reading the results raises their errors
 
 
 def _remove_container(client: docker.DockerClient, name: str) -> None:
@@ -170,14 +182,6 @@ def _remove_container(client: docker.DockerClient, name: str) -> None:
         if error.status_code != 409:
             raise
         client.api.wait(name, condition="removed")  # another process is already removing it
-
-
-def _abandoned(labels: Mapping[str, str]) -> bool:
-    return OWNER_LABEL in labels and not alive(labels[OWNER_LABEL])
-
-
-def _crashed(labels: Mapping[str, str]) -> bool:
-    return _abandoned(labels) and KEEP_LABEL not in labels
 
 
 def _in_use(client: docker.DockerClient) -> list[str]:

@@ -77,7 +77,7 @@ class LocalCluster(Cluster):
         clocks: ClockSetup = DEFAULT_CLOCKS,
     ) -> None:
         self._clocks = clocks
-        self._declared = defaultdict(DeclaredPorts, ports or {})
+        self._declared_ports = defaultdict(DeclaredPorts, ports or {})
         self._name = name
         self._node_names = tuple(node_names)
         self._prerequisites = prerequisites or {}
@@ -104,8 +104,8 @@ class LocalCluster(Cluster):
         self._relay.send(SetSendTimeout(traits(system).tcp_user_timeout_s or LINUX_SEND_TIMEOUT_S))
         common = capabilities(world, self._nodes, system, faulty_disks=self._faulty_disks)
         layouts = [node.layout for node in self._nodes]
-        known = {port for layout in layouts for port in (layout.client_port, layout.peer_port, *layout.ports.values())}
-        detector = RelayBypassDetector(str(self._folder), known)
+        ports = {port for layout in layouts for port in (layout.client_port, layout.peer_port, *layout.ports.values())}
+        detector = RelayBypassDetector(str(self._folder), ports)
         return replace(
             common,
             network=ShellNetwork(world, self._nodes, RelayBarrier(self._relay, self._probe_addresses), detector),
@@ -158,11 +158,15 @@ class LocalCluster(Cluster):
         layouts = {name: self._layout(folder, name, source) for name in self._node_names}
         configs = {name: self._relay_config(name, layout) for name, layout in layouts.items()}
         start = Start(str(folder), configs, stay=self._keep)
-        starting = asyncio.ensure_future(start_relay(start, {**os.environ, RUN: str(folder)}))
+        relay_startup = asyncio.ensure_future(start_relay(start, {**os.environ, RUN: str(folder)}))
         try:
             await asyncio.to_thread(_make_folders, list(layouts.values()), source)
         finally:
-            self._relay, relay_ports = await starting  # even after an error, so that `down` can end the relay
+            self._relay, relay_ports = await relay_startup  # even after an error, so that `down` can end the relay
+        await self._create_nodes(folder, layouts, relay_ports)
+
+    async def _create_nodes(self, folder: Path, layouts: Mapping[str, Layout], relay_ports: Mapping[int, int]) -> None:
+        """`relay_ports` maps each server's peer port to the relay's port that forwards to it."""
         controls = await gather_all([self._control(folder, name, layout) for name, layout in layouts.items()])
         routes = self._routes(layouts, relay_ports)
         self._nodes = tuple(
@@ -182,13 +186,14 @@ class LocalCluster(Cluster):
 
     def _routes(self, layouts: Mapping[str, Layout], relay_ports: Mapping[int, int]) -> dict[Address, Address]:
         """Returns routes that lead clients directly to the servers, even if a server advertises a peer's relay port."""
-        return {
-            (host, advertised): (HOST, port)
-            for name, layout in layouts.items()
-            for port in self._declared[name].client_listeners(layout)
-            for host in (name, HOST, "localhost")
-            for advertised in (port, relay_ports.get(port, port))
-        }
+        routes = {}
+        for name, layout in layouts.items():
+            for port in self._declared_ports[name].client_listeners(layout):
+                for host in (name, HOST, "localhost"):
+                    routes[host, port] = (HOST, port)
+                    if port in relay_ports:
+                        routes[host, relay_ports[port]] = (HOST, port)
+        return routes
 
     async def _control(self, folder: Path, name: str, layout: Layout) -> LocalControl:
         tags = {RUN: str(folder), NODE: name}
@@ -198,7 +203,7 @@ class LocalCluster(Cluster):
 
     def _relay_config(self, name: str, layout: Layout) -> NodeConfig:
         return NodeConfig(
-            peer_ports=self._declared[name].peer_listeners(layout),
+            peer_ports=self._declared_ports[name].peer_listeners(layout),
             pid_file=f"{layout.state}/{PID_FILE}",
             probe_address=self._probe_addresses[name],
             measuring_address=self._measuring_addresses[name],
@@ -214,7 +219,7 @@ class LocalCluster(Cluster):
             peer_port=self._ports.reserve(),
             clock_rate=self._clock_rates.get(name, 1.0),
         )
-        return self._declared[name].assign(layout, self._ports.reserve)
+        return self._declared_ports[name].assign(layout, self._ports.reserve)
 
 
 def check_platform() -> None:

@@ -22,7 +22,7 @@ import msgspec
 from raftstorm.harness.backends.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.backends.control.ssh import SshControl
 from raftstorm.harness.backends.docker.image.context import host_archive
-from raftstorm.harness.backends.ssh import host_lock as claims
+from raftstorm.harness.backends.ssh import host_lock
 from raftstorm.harness.backends.ssh.connections import HostConnections
 from raftstorm.harness.backends.ssh.host_lock import RUN_VARIABLE, Claim, new_claim, read_claim, run_helper
 from raftstorm.harness.backends.ssh.inventory import Host, Inventory
@@ -81,7 +81,15 @@ class _HostState:
     """The directory on the host that holds the claim and the run's files."""
     claim: Claim | None = None
     ephemeral_ports: tuple[int, int] = DEFAULT_EPHEMERAL_PORTS
-    """The host's ephemeral port range."""
+
+    @property
+    def held_claim(self) -> Claim:
+        assert self.claim is not None, "the host has not been locked"
+        return self.claim
+
+    @property
+    def folder(self) -> str:
+        return self.held_claim.folder
 
     @property
     def label(self) -> str:
@@ -140,12 +148,12 @@ class HostsCluster(Cluster):
         return ShellNetwork(world, self._nodes, barrier, FirewallBypassDetector(self._nodes, self._exempt_ports()))
 
     def _create_queueing(self) -> Queueing:
-        prefix = _claim_of(self._states[0]).chains.encode()
+        prefix = self._states[0].held_claim.chains.encode()
         number = _QUEUE_NUMBERS[int(sha256(prefix).hexdigest(), 16) % len(_QUEUE_NUMBERS)]
         return Queueing({node.name: node for node in self._nodes}, chains=self._chains(), number=number)
 
     def _chains(self) -> RunChains:
-        return RunChains(_claim_of(self._states[0]).chains, exempt_ports=self._exempt_ports(), probes=self._probes)
+        return RunChains(self._states[0].held_claim.chains, exempt_ports=self._exempt_ports(), probes=self._probes)
 
     def _exempt_ports(self) -> list[int]:
         """Returns the ports that firewall rules exempt: SSH, and client ports that nodes do not use themselves."""
@@ -154,12 +162,15 @@ class HostsCluster(Cluster):
         return sorted({state.host.port for state in self._states} | (clients - peers))
 
     def _routes(self, nodes: Sequence[Node]) -> dict[Address, Address]:
-        return {
-            (name.lower(), port): (node.host, node.port if port == node.layout.client_port else port)
-            for host, node in zip(self._inventory.hosts, nodes, strict=True)
-            for name in (host.address, host.name, host.peer_address, node.peer_address.rpartition(":")[0])
-            for port in self._ports[node.name].client_listeners(node.layout)
-        }
+        """Maps each address that a server may advertise to the address at which clients reach it."""
+        routes = {}
+        for host, node in zip(self._inventory.hosts, nodes, strict=True):
+            peer_ip = node.peer_address.rpartition(":")[0]
+            for name in (host.address, host.name, host.peer_address, peer_ip):
+                for port in self._ports[node.name].client_listeners(node.layout):
+                    reachable_port = node.port if port == node.layout.client_port else port
+                    routes[name.lower(), port] = (node.host, reachable_port)
+        return routes
 
     def detach(self) -> None:
         self._notify(f"the hosts stay claimed until `raftstorm clean --inventory {self._inventory.path}`")
@@ -179,7 +190,7 @@ class HostsCluster(Cluster):
     async def down(self) -> None:
         """Cleans up every host, and reports those that are unreachable."""
         states, self._states, self._nodes = self._states, [], ()
-        results = await asyncio.gather(*(_remove(state) for state in states))
+        results = await asyncio.gather(*(_release_host(state) for state in states))
         errors = [error for error in results if error is not None]
         if errors:
             self._notify(
@@ -199,19 +210,21 @@ class HostsCluster(Cluster):
         # Always in the same order, so that if two runs want the same hosts, one of them gets all.
         for state in sorted(self._states, key=lambda state: (state.host.address, state.host.port)):
             await uninterruptible(self._claim(state))
-        rates = self._clock_rates
-        nodes = [
-            await _node(state, rates.get(state.host.name, 1.0), self._ports[state.host.name]) for state in self._states
-        ]
-        await uninterruptible(
-            gather_all([_install(state, node) for state, node in zip(self._states, nodes, strict=True)])
-        )
-        await gather_all([_check_client_port(state, node) for state, node in zip(self._states, nodes, strict=True)])
-        await gather_all([_check_peer_ports(node, nodes) for node in nodes])
-        routes = self._routes(nodes)
-        self._nodes = await uninterruptible(self._clocks.install([replace(node, routes=routes) for node in nodes]))
+        self._nodes = await self._deploy_nodes()
         if "packets" in self._needs:
             await uninterruptible(gather_all([self._check_queues(state) for state in self._states]))
+
+    async def _deploy_nodes(self) -> tuple[Node, ...]:
+        nodes = []
+        for state in self._states:
+            name = state.host.name
+            nodes.append(await _node(state, self._clock_rates.get(name, 1.0), self._ports[name]))
+        placements = list(zip(self._states, nodes, strict=True))
+        await uninterruptible(gather_all([_install(state, node) for state, node in placements]))
+        await gather_all([_check_client_port(state, node) for state, node in placements])
+        await gather_all([_check_peer_ports(node, nodes) for node in nodes])
+        routes = self._routes(nodes)
+        return await uninterruptible(self._clocks.install([replace(node, routes=routes) for node in nodes]))
 
     async def _check_queues(self, state: _HostState) -> None:
         try:
@@ -234,15 +247,15 @@ class HostsCluster(Cluster):
         Raises CannotRun if another run is using the host."""
         claim = new_claim(self._name, state.base, packets="packets" in self._needs, keep=self._keep)
         state.claim = claim  # recorded first, in case the connection breaks after the claim succeeds
-        existing = await claims.acquire(state.control, state.base, claim)
-        if existing is not None and _crashed(existing):
-            await claims.release(state.control, state.base, existing)
-            self._notify(f"removed what a killed run had left on {state.host.name}: {_describe_claim(existing)}")
-            existing = await claims.acquire(state.control, state.base, claim)
-        if existing is not None:
+        rival_claim = await host_lock.acquire(state.control, state.base, claim)
+        if rival_claim is not None and _is_from_crashed_run(rival_claim):
+            await host_lock.release(state.control, state.base, rival_claim)
+            self._notify(f"removed what a killed run had left on {state.host.name}: {_describe_claim(rival_claim)}")
+            rival_claim = await host_lock.acquire(state.control, state.base, claim)
+        if rival_claim is not None:
             state.claim = None
             raise CannotRun(
-                f"{state.label} is in use by {_describe_claim(existing)}: wait, or remove it with `raftstorm clean "
+                f"{state.label} is in use by {_describe_claim(rival_claim)}: wait, or remove it with `raftstorm clean "
                 f"--inventory {self._inventory.path}` (add --force if its owner seems alive)."
             )
         state.control.tags = {RUN_VARIABLE: claim.folder}
@@ -264,13 +277,13 @@ def _probe_ports(states: Sequence[_HostState], declared: Iterable[DeclaredPorts]
     return ports
 
 
-async def _remove(state: _HostState) -> str | None:
+async def _release_host(state: _HostState) -> str | None:
     """Releases a host. Returns an error message if that fails."""
     if state.claim is None:
         return None
     state.control.tags = {}  # the cleanup kills the processes that have the run's tag, so it must not have it itself
     try:
-        await uninterruptible(claims.release(state.control, state.base, state.claim.text()))
+        await uninterruptible(host_lock.release(state.control, state.base, state.claim.text()))
     except ControlError as error:
         return str(error)
     return None
@@ -278,7 +291,7 @@ async def _remove(state: _HostState) -> str | None:
 
 async def _node(state: _HostState, clock_rate: float, ports: DeclaredPorts) -> Node:
     host = state.host
-    layout = under(_folder(state), clock_rate=clock_rate, client_port=host.client_port, peer_port=host.peer_port)
+    layout = under(state.folder, clock_rate=clock_rate, client_port=host.client_port, peer_port=host.peer_port)
     layout = ports.assign(layout)
     return Node(
         name=host.name,
@@ -306,29 +319,19 @@ async def _ipv4(host: Host) -> str:
 
 
 async def _install(state: _HostState, node: Node) -> None:
-    host, folder, layout = state.host, shlex.quote(_folder(state)), node.layout
-    taken = await run_helper(
-        state.control, "ports", *map(str, (layout.client_port, layout.peer_port, *layout.ports.values()))
-    )
+    layout = node.layout
+    ports = (layout.client_port, layout.peer_port, *layout.ports.values())
+    taken = await run_helper(state.control, "ports", *map(str, ports))
     if taken:
         raise CannotRun(
             f"{state.label} already has a program that listens on port {taken[0]}: stop it, or set another "
             "'client-port' or 'peer-port' in the inventory."
         )
-    await run_helper(state.control, "make", _folder(state), host.user)
-    await state.control.upload(f"{_folder(state)}/{_ARCHIVE}", host_archive())
+    await run_helper(state.control, "make", state.folder, state.host.user)
+    await state.control.upload(f"{state.folder}/{_ARCHIVE}", host_archive())
     folders = shlex.join(layout.folders)
     unpack = f"mkdir -p {folders} && tar -x -f {_ARCHIVE} && rm {_ARCHIVE} && python3 -m compileall -q code"
-    await run_checked(node, "unpack the node", f"cd {folder} && {unpack}")
-
-
-def _claim_of(state: _HostState) -> Claim:
-    assert state.claim is not None, "the host has not been locked"
-    return state.claim
-
-
-def _folder(state: _HostState) -> str:
-    return _claim_of(state).folder
+    await run_checked(node, "unpack the node", f"cd {shlex.quote(state.folder)} && {unpack}")
 
 
 async def _check_client_port(state: _HostState, node: Node) -> None:
@@ -366,7 +369,7 @@ async def _check_peer_ports(node: Node, nodes: Sequence[Node]) -> None:
             )
 
 
-def _crashed(text: str) -> bool:
+def _is_from_crashed_run(text: str) -> bool:
     claim = read_claim(text)
     return claim is not None and claim.abandoned and not claim.keep
 
