@@ -171,7 +171,7 @@ def _is_rival(layout: _Layout, role: str, best: str) -> bool:
 def _uses_default_port(layout: _Layout, role: str, declared: Sequence[int]) -> bool:
     """Returns True if a role runs a well-known server, and clients would connect to that server's default port."""
     port = layout.best_port(role)
-    return bool(port) and layout.software(role).port in (declared or [port])
+    return port is not None and layout.software(role).port in (declared or [port])
 
 
 def _describe_node(layout: _Layout, name: str, declared: DeclaredPorts, serving: _Serving) -> TopologyNode:
