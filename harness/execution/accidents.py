@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import asyncio
 import re
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from raftstorm.checkers.servers.server_exits import ServerExit
@@ -37,31 +37,36 @@ class AccidentDetector:
         self._cluster = cluster
         self._now = now
         self._faulty_disks = faulty_disks
-        self._intact_ns = self._probed_ns = now()
-        """When the last good check began, and the last probe."""
+        self._last_good_check_ns = self._last_probe_ns = now()
         self.accident: Accident | None = None
 
     async def poll(self) -> None:
-        if self._now() > self._intact_ns + INTERVAL_NS:
-            await self.check(probe=self._now() > self._probed_ns + PROBE_INTERVAL_NS)
+        if self._now() > self._last_good_check_ns + INTERVAL_NS:
+            await self.check(probe=self._now() > self._last_probe_ns + PROBE_INTERVAL_NS)
 
     async def check(self, *, probe: bool = True) -> None:
-        """With `probe`, it also runs a command on each node that has helpers."""
+        """Asks the backend about its helpers. With `probe`, it also runs a command on each node that has helpers."""
         if self.accident is not None:
             return
-        began_ns, intact_ns = self._now(), self._intact_ns
-        try:
-            if isinstance(self._cluster, HasHelpers):
+        began_ns = self._now()
+        if isinstance(self._cluster, HasHelpers):
+            with self._recording_accident(since_ns=self._last_good_check_ns):
                 await self._cluster.check_helpers()
-            if probe:  # what only a probe finds may have begun right after the previous one
-                intact_ns, self._probed_ns = self._probed_ns, began_ns
+        if probe:
+            with self._recording_accident(since_ns=self._last_probe_ns):  # only a probe could have noticed it
+                self._last_probe_ns = began_ns
                 for failure in await asyncio.gather(*map(self._probe, self._cluster.nodes)):
                     if failure is not None:
                         raise failure
+        self._last_good_check_ns = began_ns
+
+    @contextmanager
+    def _recording_accident(self, since_ns: int) -> Iterator[None]:
+        try:
+            yield
         except HelperFailed as error:
-            self.accident = Accident(intact_ns, error.disk_of)
+            self.accident = Accident(since_ns, error.disk_of)
             raise
-        self._intact_ns = began_ns
 
     async def _probe(self, node: Node) -> HelperFailed | None:
         """Returns the failure of a node's helpers, if any. A failed command is ignored, since a fault can cause one."""

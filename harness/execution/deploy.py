@@ -69,6 +69,43 @@ class Deployment:
             raise
 
 
+class FirstStart:
+    """Runs `setup_cluster` on the first client node. Every client node waits for that, and then runs `after_start`."""
+
+    def __init__(self, system: System, client_nodes: Collection[str]) -> None:
+        self._system = system
+        self._client_nodes = client_nodes
+        self._started_nodes: set[str] = set()
+        self._setup_done = asyncio.Event()
+
+    async def on_start(self, node: Node, nodes: Sequence[Node]) -> None:
+        """Runs the hooks for a node whose server has just been started. Raises PluginError."""
+        is_restart = node.name in self._started_nodes
+        self._started_nodes.add(node.name)
+        if isinstance(self._system, UsesAllNodes):
+            self._system.use_nodes(nodes)
+        if not isinstance(self._system, HasStartHooks) or node.name not in self._client_nodes:
+            return
+        clients = [each for each in nodes if each.name in self._client_nodes]
+        pid = await node_pid(self._system, node)
+        if node.name == clients[0].name and not is_restart:
+            await self._system.setup_cluster(clients)
+            self._setup_done.set()
+        await self._setup_done.wait()
+        if pid is not None and pid == await node_pid(self._system, node):  # the server may have exited in the meantime
+            await run_after_start(self._system, node, pid)
+
+    async def finish(self, nodes: Sequence[Node]) -> None:
+        """Runs the hooks for the nodes that the backend has not reported. Raises PluginError."""
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                for node in nodes:
+                    if node.name not in self._started_nodes:
+                        tasks.create_task(self.on_start(node, nodes))
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+
+
 @asynccontextmanager
 async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
     """Starts the cluster on entry and tears it down on exit. Raises BadInput or CannotRun."""
@@ -77,7 +114,8 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
             cluster = await stack.enter_async_context(_deploy(deployment, system))
         except WrongGuess as correction:
             deployment.display.echo(f"starting again: {correction}")
-            deployment.plan, deployment.correction = corrected_plan(deployment.plan, correction.services), correction
+            deployment.plan = corrected_plan(deployment.plan, correction.services)
+            deployment.correction = correction
             cluster = await stack.enter_async_context(_deploy(deployment, system))
         deployment.plan = settled_plan(deployment.plan)
         if deployment.plan.faulty_disks:
@@ -89,12 +127,7 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
 @asynccontextmanager
 async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
     plan = deployment.plan
-    for reason, kinds in skipped_faults(plan).items():
-        deployment.display.echo(f"without {' and '.join(kinds)} faults: {reason}")
-    is_interactive = plan.experiment.steered
-    may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
-    if plan.experiment.upgrade_to is not None and not may_upgrade:
-        deployment.display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
+    _warn_of_missing_faults(plan, deployment.display)
     first_start = FirstStart(system, plan.topology.client_nodes)
     probes = ClientProbes(system)
     probe = None if deployment.correction else probes.probe  # only the first start checks the guesses
@@ -102,20 +135,35 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     try:
         async with excusing_unsupported_calls(lambda: cluster.nodes if plan.faulty_disks else ()):
             with deployment.phase("cluster up"):
-                try:
-                    with closing(probes):
-                        await cluster.up()
-                    await _install_and_start(plan, system, cluster.nodes)
-                    await first_start.finish(cluster.nodes)
-                except Exception as error:
-                    if isinstance(error, StartFailed):
-                        error.images = cluster.images()
-                    if deployment.folder is not None and not isinstance(error, WrongGuess):
-                        await collect_logs(cluster, system, deployment.folder)
-                    raise
+                await _start(deployment, system, cluster, first_start, probes)
             yield cluster
     finally:
         await _tear_down(deployment, system, cluster, keep=plan.experiment.keep)
+
+
+def _warn_of_missing_faults(plan: Plan, display: Display) -> None:
+    for reason, kinds in skipped_faults(plan).items():
+        display.echo(f"without {' and '.join(kinds)} faults: {reason}")
+    is_interactive = plan.experiment.steered
+    may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
+    if plan.experiment.upgrade_to is not None and not may_upgrade:
+        display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
+
+
+async def _start(
+    deployment: Deployment, system: System, cluster: Cluster, first_start: FirstStart, probes: ClientProbes
+) -> None:
+    try:
+        with closing(probes):
+            await cluster.up()
+        await _install_and_start(deployment.plan, system, cluster.nodes)
+        await first_start.finish(cluster.nodes)
+    except Exception as error:
+        if isinstance(error, StartFailed):
+            error.images = cluster.images()
+        if deployment.folder is not None and not isinstance(error, WrongGuess):
+            await collect_logs(cluster, system, deployment.folder)
+        raise
 
 
 async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *, keep: bool) -> None:
@@ -158,7 +206,8 @@ def skipped_faults(plan: Plan) -> dict[str, list[str]]:
 
 def _cluster_spec(deployment: Deployment, first_start: FirstStart) -> ClusterSpec:
     plan = deployment.plan
-    experiment, system, own_server = plan.experiment, plan.system, plan.experiment.server is not None
+    experiment, system = plan.experiment, plan.system
+    own_server = experiment.server is not None
     prerequisites = system.prerequisites() if isinstance(system, ListsPrerequisites) else {}
     return ClusterSpec(
         name=deployment.name,
@@ -183,40 +232,3 @@ def _report_kept(cluster: Cluster, display: Display) -> None:
     display.echo("the cluster stays up (`raftstorm clean` removes it); to open a shell on each node:")
     for node in cluster.nodes:
         display.echo(f"  {node.name}: {cluster.shell_command(node)}    client port {node.host}:{node.port}")
-
-
-class FirstStart:
-    """Runs `setup_cluster` once, and then `after_start` for each server process."""
-
-    def __init__(self, system: System, client_nodes: Collection[str]) -> None:
-        self._system = system
-        self._client_nodes = client_nodes
-        self._seen: set[str] = set()
-        self._set_up = asyncio.Event()
-
-    async def on_start(self, node: Node, nodes: Sequence[Node]) -> None:
-        """Runs the hooks for a node whose server has just been started. Raises PluginError."""
-        repeated = node.name in self._seen
-        self._seen.add(node.name)
-        if isinstance(self._system, UsesAllNodes):
-            self._system.use_nodes(nodes)
-        if not isinstance(self._system, HasStartHooks) or node.name not in self._client_nodes:
-            return
-        clients = [each for each in nodes if each.name in self._client_nodes]
-        pid = await node_pid(self._system, node)
-        if node.name == clients[0].name and not repeated:
-            await self._system.setup_cluster(clients)
-            self._set_up.set()
-        await self._set_up.wait()
-        if pid is not None and pid == await node_pid(self._system, node):  # the server may have exited in the meantime
-            await run_after_start(self._system, node, pid)
-
-    async def finish(self, nodes: Sequence[Node]) -> None:
-        """Runs the hooks for the nodes that the backend has not reported. Raises PluginError."""
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                for node in nodes:
-                    if node.name not in self._seen:
-                        tasks.create_task(self.on_start(node, nodes))
-        except ExceptionGroup as errors:
-            raise errors.exceptions[0] from None

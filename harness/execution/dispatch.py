@@ -56,17 +56,25 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
 
     Raises BadInput or CannotRun before anything is started.
     """
-    requested = options.get("cluster", AUTO)
-    if requested == AUTO and options.get("node-command") is not None:
-        requested = SIMULATOR
-    if requested == AUTO and "system" in options and not (options.get("image") or options.get("compose")):
-        requested = traits(plugins.load("system", plugins.register_system(options["system"]))).default_backend or AUTO
-    cluster, notice = choose_backend(requested, image=options.get("image") or options.get("compose"))
+    image = options.get("image") or options.get("compose")
+    cluster, notice = choose_backend(_requested_backend(options, has_image=bool(image)), image=image)
     plan = read_plan(options, {"cluster": cluster})
     plan.system.check(plan.system_options)
     session.check(plan.workloads, plan.system, plan.experiment.read_mode)
     node_loader.check(plan.experiment)
     return plan, "\n".join(filter(None, [notice, durability_notice(plan), *_unused_attributes(plan)]))
+
+
+def _requested_backend(options: Mapping[str, Any], *, has_image: bool) -> str:
+    cluster: str = options.get("cluster", AUTO)
+    if cluster != AUTO:
+        return cluster
+    if options.get("node-command") is not None:
+        return SIMULATOR
+    if "system" in options and not has_image:
+        system = plugins.load("system", plugins.register_system(options["system"]))
+        return traits(system).default_backend or AUTO
+    return AUTO
 
 
 def _unused_attributes(plan: Plan) -> Iterator[str]:
@@ -114,26 +122,21 @@ def _name(experiment: Experiment, number: int) -> str:
 
 def execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> tuple[dict[str, Any], bool]:
     """Records and checks one run. Returns its verdict and whether the user interrupted it."""
-    with folder.mark_in_progress():
-        return _execute(plan, folder, progress, display)
-
-
-def _execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> tuple[dict[str, Any], bool]:
     # An interactive run ("steered") needs a control socket, unless it replays recorded commands.
     awaits_commands = plan.experiment.steered and plan.commands is None
     if plan.backend.simulated and not awaits_commands:
-        with node_loader.use_node_source(plan.experiment):
+        with folder.mark_in_progress(), node_loader.use_node_source(plan.experiment):
             return _simulate_and_check(plan, folder, progress, display)
-    with ControlServer(folder.path) as control:
-        runner = _runner(plan)(plan, folder, progress, display, control)
-        asyncio.run(_interruptible(runner, display))
+    with folder.mark_in_progress(), ControlServer(folder.path) as control:
+        runner = _runner_class(plan)(plan, folder, progress, display, control)
+        asyncio.run(_record_until_interrupted(runner, display))
         control.enter_phase("judging")
         verdict = _check(folder, progress, display, runner.run)
         control.publish(_end_event(verdict, folder))
     return verdict, runner.stopped
 
 
-def _runner(plan: Plan) -> type[Runner | VirtualSession]:
+def _runner_class(plan: Plan) -> type[Runner | VirtualSession]:
     if not plan.backend.simulated:
         return Runner
     from raftstorm.harness.live.time_travel.session import VirtualSession  # imports the simulator
@@ -161,9 +164,9 @@ def _simulate_and_check(
         from raftstorm.harness.execution.in_memory_check import verdict_in_memory
 
         folder.discard()
-        early = error.simulated.interrupted
+        interrupted = error.simulated.interrupted is not None
         verdict = verdict_in_memory(error.simulated) | {"not_kept": encodable(str(error))}
-        return _unknown_if_not_stored(verdict), early is not None
+        return _unknown_if_not_stored(verdict), interrupted
     return _check(folder, progress, display), interrupted
 
 
@@ -172,7 +175,9 @@ def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Displa
 
     save_position = position_saver(plan, folder)
     save_position(0)
-    length_s = min(plan.experiment.time_limit, plan.commands[-1].at_ns / 1e9 if plan.commands else inf)
+    length_s = plan.experiment.time_limit
+    if plan.commands:
+        length_s = min(length_s, plan.commands[-1].at_ns / 1e9)
     progress.begin("simulating")
     display.refresh()
     refreshed_s = time.monotonic()
@@ -192,7 +197,9 @@ def _simulate(plan: Plan, folder: RunFolder, progress: Progress, display: Displa
 
 
 def record_simulation(plan: Plan, folder: RunFolder, tick: Tick = lambda phase, now_ns: False) -> None:
-    """Simulates a plan with its recorded commands, if any, and stores it. Its node source must be loaded."""
+    """Simulates a plan with its recorded commands, if any, and stores it. Its node source must be loaded.
+
+    `tick` is called regularly, and stops the run by returning True."""
     if plan.experiment.steered:
         from raftstorm.harness.live.time_travel.playback import play_back
 
@@ -236,7 +243,7 @@ def _unknown_if_not_stored(verdict: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-async def _interruptible(runner: Runner | VirtualSession, display: Display) -> None:
+async def _record_until_interrupted(runner: Runner | VirtualSession, display: Display) -> None:
     """Records the run. The first Ctrl-C or SIGTERM stops it gracefully, and the second aborts it."""
     loop = asyncio.get_running_loop()
     task = asyncio.ensure_future(runner.record())

@@ -6,8 +6,11 @@ a command on the node, so a server that responds to status polls is inspected on
 A fault may excuse an exit, and yet a panic in the server's log fails the run. Such an exit counts as a crash here, so
 that the run ends instead of going on for minutes.
 
-A server is *held* by an active fault that will start it on healing. It is *left* by a fault that made it exit but
-will not start it, so the `Watchdog` must.
+    a server is down because                      who starts it
+    it has crashed                                the caller of `ExitWatcher.guard`, if anyone
+    an active fault *holds* it down               that fault, when it heals
+    a fault has healed, but has *left* it down    the `Watchdog`, always
+    it has exited by design                       the `Watchdog`, by the server's restart policy
 """
 
 from __future__ import annotations
@@ -81,15 +84,15 @@ class ExitWatcher:
         self._exits_with_log_read: list[ServerExit] = []
         self._world = world
         self._monitor = monitor
-        self._servers = [_Server(world, system, node, self._faulty_dependencies) for node in nodes]
+        self._servers = [_Server(world, system, node, self._excuse_by_dependencies) for node in nodes]
         self._starting = False
-        self._nemesis: list[Event] = []
+        self._nemesis_events: list[Event] = []
         self._downtimes: list[Downtime] = []
         """The periods in which a fault may keep a server down."""
         self._reported_crashes: list[ServerExit] = []
         self._quoted_errors: set[tuple[str, str]] = set()
         """Each node and error that `describe` has quoted."""
-        self._failed_restarts: set[tuple[str, int | None]] = set()
+        self._reported_failed_restarts: set[tuple[str, int | None]] = set()
         """Each node that has failed to start, with the time at which its fault began to heal."""
         self.read_log: Callable[[str], Awaitable[str | None]] | None = None
         """Returns a node's whole log. An exit has only its last lines, which may be the end of a long stack trace."""
@@ -103,8 +106,8 @@ class ExitWatcher:
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
-            self._nemesis.append(event)
-            self._downtimes = downtimes(self._nemesis)
+            self._nemesis_events.append(event)
+            self._downtimes = downtimes(self._nemesis_events)
             if isinstance(event.value, dict) and event.value.get("action") in ("begin", "heal"):
                 self._watchdog.healing = event.value["action"] == "heal"
 
@@ -112,39 +115,46 @@ class ExitWatcher:
         """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
         return any(name in period.targets and period.end is None for period in self._downtimes)
 
-    def _faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str] | None:
-        """Returns the node's dependencies whose faults explain its exit, or None if the exit is unexplained.
+    def _excuse_by_dependencies(self, node: Node, exited: ServerExit) -> ServerExit:
+        """Marks an exit as expected if a dependency of the node had a fault, or if the cluster is still starting."""
+        faulty = self._faulty_dependencies(node, exited)
+        if faulty or self._starting:
+            return msgspec.structs.replace(exited, expected=True, faulty_dependencies=faulty)
+        return msgspec.structs.replace(exited, expected=False, faulty_dependencies=None)
 
-        During start-up an exit needs no explanation, so the list may be empty. A service may notice a broken connection
-        only when it next uses it, so a recent fault counts too."""
-        since_ns = exited.earliest - RECENT_NS
-        disturbed: set[str] = set()
-        for fault in fault_intervals(self._nemesis, FaultInterval):
+    def _faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str]:
+        since_ns = exited.earliest - RECENT_NS  # a service may notice a broken connection only when it next uses it
+        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self._nemesis_events):
+            return list(node.layout.dependencies)
+        faulty_nodes: set[str] = set()
+        for fault in fault_intervals(self._nemesis_events, FaultInterval):
             if fault.overlaps(since_ns, exited.time):
-                links = [link.split("->") for link in (*fault.names("cut"), *fault.names("links"))]
-                disturbed.update(fault.names("targets"), *links)
-        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self._nemesis):
-            disturbed.update(node.layout.dependencies)
-        faulty = [name for name in node.layout.dependencies if name in disturbed]
-        return faulty if faulty or self._starting else None
+                faulty_nodes.update(fault.names("targets"))
+                for link in (*fault.names("cut"), *fault.names("links")):
+                    faulty_nodes.update(link.split("->"))
+        return [name for name in node.layout.dependencies if name in faulty_nodes]
+
+    def _downtimes_at(self, exited: ServerExit) -> list[Downtime]:
+        return [period for period in self._downtimes if period.covers(exited)]
 
     def _is_left_by_fault(self, exited: ServerExit) -> bool:
-        """Returns whether a fault has caused this exit, but counts as healed and so will not start the server.
-
-        Either the server responded after the fault restarted it, and then exited. Or it was running before the healing
-        began, and was late to notice a disk error or a dead child."""
-        if self._is_failed_restart(exited):
-            return True
-        noticed_late = [each for each in self._downtimes if Effect.IMPAIRS_DISK in each.effects or each.kills_child]
-        return any(
-            period.healing is not None and period.covers(exited) and exited.started <= period.healing
-            for period in noticed_late
-        )
+        return self._is_failed_restart(exited) or self._is_late_reaction(exited)
 
     def _is_failed_restart(self, exited: ServerExit) -> bool:
         """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""
-        covering = [period for period in self._downtimes if period.covers(exited)]
-        return bool(covering) and not exited.expected and not any(period.caused(exited) for period in covering)
+        periods = self._downtimes_at(exited)
+        if exited.expected or not periods:
+            return False
+        return not any(period.caused(exited) for period in periods)
+
+    def _is_late_reaction(self, exited: ServerExit) -> bool:
+        """Returns whether a server that was running before healing began has exited over a disk error or dead child."""
+        for period in self._downtimes_at(exited):
+            may_be_noticed_late = Effect.IMPAIRS_DISK in period.effects or period.kills_child
+            started_before_healing = period.healing is not None and exited.started <= period.healing
+            if may_be_noticed_late and started_before_healing:
+                return True
+        return False
 
     async def guard_startup(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
@@ -201,14 +211,7 @@ class ExitWatcher:
         while True:
             if self._accidents is not None:
                 await self._accidents.poll()
-            for exited in self.exits:
-                if exited in self._reported_crashes:
-                    continue
-                if is_crash(exited, self._downtimes) or await self._panicked(exited):
-                    self._reported_crashes.append(exited)
-                    await on_crash(exited)
-                else:
-                    await self._notice_failed_restart(exited)
+            await self._report_exits(on_crash)
             for server in self._servers:
                 if server.down and server.exits and not is_crash(server.exits[-1], self._downtimes):
                     self._watchdog.on_down(server.node, server.exits[-1])
@@ -217,26 +220,30 @@ class ExitWatcher:
             await self._world.sleep(TICK_S)
             await self._inspect([server for server in self._servers if self._is_due(server)])
 
-    async def _notice_failed_restart(self, exited: ServerExit) -> None:
-        """Calls `on_failed_restart` if this exit is a failed restart, but only once for each node and fault."""
-        if self._is_failed_restart(exited):
-            covering = [period for period in self._downtimes if period.covers(exited)]
-            attempt = exited.node, covering[-1].healing
-            if attempt not in self._failed_restarts:
-                self._failed_restarts.add(attempt)
-                self.on_failed_restart(await self.describe(exited), exited)
+    async def _report_exits(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
+        for exited in self.exits:
+            if exited in self._reported_crashes:
+                continue
+            if is_crash(exited, self._downtimes) or await self._check_log_for_panic(exited):
+                self._reported_crashes.append(exited)
+                await on_crash(exited)
+            elif self._is_failed_restart(exited):
+                node_and_fault = exited.node, self._downtimes_at(exited)[-1].healing
+                if node_and_fault not in self._reported_failed_restarts:
+                    self._reported_failed_restarts.add(node_and_fault)
+                    self.on_failed_restart(await self.describe(exited), exited)
 
-    async def _panicked(self, exited: ServerExit) -> bool:
+    async def _check_log_for_panic(self, exited: ServerExit) -> bool:
         """Returns whether the node's log has gained an anomaly. It is read once after each exit that may be a panic."""
         is_orderly = exited.expected or exited.code in ORDERLY_CODES
         if self._count_failures is None or exited in self._exits_with_log_read or is_orderly:
             return False
         self._exits_with_log_read.append(exited)
-        if any(Effect.IMPAIRS_DISK in period.effects and period.covers(exited) for period in self._downtimes):
+        if any(Effect.IMPAIRS_DISK in period.effects for period in self._downtimes_at(exited)):
             return False  # the fault may yet record that refusing to start was right
         node = next(server.node for server in self._servers if server.node.name == exited.node)
         before = self._logged_failures[node.name]
-        self._logged_failures[node.name] = max(before, await self._count_failures(node, list(self._nemesis)))
+        self._logged_failures[node.name] = max(before, await self._count_failures(node, list(self._nemesis_events)))
         return self._logged_failures[node.name] > before
 
     async def _inspect(self, servers: Sequence[_Server]) -> None:
@@ -260,17 +267,17 @@ class _Server:
         world: RealWorld,
         system: System,
         node: Node,
-        faulty_dependencies: Callable[[Node, ServerExit], list[str] | None],
+        excuse_by_dependencies: Callable[[Node, ServerExit], ServerExit],
     ) -> None:
-        self._faulty_dependencies = faulty_dependencies
+        self._excuse_by_dependencies = excuse_by_dependencies
         self._world = world
         self._system = system
         self.node = node
         self.exits: list[ServerExit] = []
         self.inspected_ns = 0
         self.down = False
-        self._records_read: int | None = None
-        """How many of the node's exit records have been read, or None before the first inspection."""
+        self._records_read = 0
+        self._is_first_update = True
         self._seen_running_ns: int | None = None
         """When the server was last seen running, unless an exit has been recorded since."""
 
@@ -278,35 +285,35 @@ class _Server:
         with suppress(CannotRun):  # a node that cannot be controlled says nothing about its server
             self.inspected_ns = self._world.now()
             deadline_ns = self.inspected_ns + RECORD_DELAY_NS
-            while not await self._update():
+            await self._update()
+            while self._is_exit_record_missing():
                 if self._world.now() > deadline_ns:
                     await self._add_unrecorded_exit()
                     return
                 await self._world.sleep(TICK_S)
+                await self._update()
 
-    async def _update(self) -> bool:
-        """Reads the new records. Returns False if the server is gone and none of them accounts for that."""
+    def _is_exit_record_missing(self) -> bool:
+        return self.down and self._seen_running_ns is not None
+
+    async def _update(self) -> None:
         before_ns = self._world.now()
         running = await node_pid(self._system, self.node) is not None
-        records = await read_exits(self.node, self._world.now, skip=self._records_read or 0)
-        is_first = self._records_read is None
-        self._records_read = (self._records_read or 0) + len(records)
-        if is_first:  # exits from before the first inspection were attempts to start, and only a final one counts
+        records = await read_exits(self.node, self._world.now, skip=self._records_read)
+        self._records_read += len(records)
+        if self._is_first_update:  # earlier exits were attempts to start; the last counts if the server is still down
+            self._is_first_update = False
             records = [] if running else records[-1:]
-        for exited in records:
-            self.exits.append(self._classify(exited))
         self.down = not running
         if running:
             self._seen_running_ns = before_ns
-        if self._seen_running_ns is not None and any(exited.time >= self._seen_running_ns for exited in records):
-            self._seen_running_ns = None
-        return running or self._seen_running_ns is None
+        for exited in records:
+            self.exits.append(self._classify(exited))
+            if self._seen_running_ns is not None and exited.time >= self._seen_running_ns:
+                self._seen_running_ns = None
 
     def _classify(self, exited: ServerExit) -> ServerExit:
-        """Marks an exit as expected if the system declares its code.
-
-        So is the exit of a service that its restart policy will start again, if it has dependencies and one of them
-        had a fault or the cluster is still starting."""
+        """Marks an exit as expected if the system declares its code, or if the service's dependencies excuse it."""
         if exited.code in traits(self._system).expected_exit_codes:
             return msgspec.structs.replace(exited, expected=True)
         if self.node.server is None or not self.node.layout.dependencies or exited.signalled:
@@ -314,8 +321,7 @@ class _Server:
         restarts = sum(each.expected for each in self.exits)
         if not self.node.server.restart_policy.allows(exited.code, restarts):
             return exited
-        faulty = self._faulty_dependencies(self.node, exited)
-        return msgspec.structs.replace(exited, expected=faulty is not None, faulty_dependencies=faulty)
+        return self._excuse_by_dependencies(self.node, exited)
 
     async def _add_unrecorded_exit(self) -> None:
         assert self._seen_running_ns is not None
@@ -332,8 +338,7 @@ class _Server:
 class Watchdog:
     """Restarts the servers that have exited without crashing, by their restart policies, in place of Docker or systemd.
 
-    The engine's own restart policies are off, because they would undo every kill. A node that `is_held` by a fault is
-    left to that fault, which starts it when it heals. One that `is_left_by_fault` is started whatever its policy."""
+    The engine's own restart policies are off, because they would undo every kill."""
 
     def __init__(
         self,
@@ -379,8 +384,10 @@ class Watchdog:
         delay_s = self._delays_s.get(node.name, FIRST_DELAY_S)
         await self._world.sleep(delay_s)
         with suppress(ControlError):  # a server that exits at once leaves a new record, and is tried again
-            if await node_pid(self._system, node) is None and not (self._is_held(node.name) or node.starting.locked()):
-                log.info("the watchdog restarts %s", node.name)
-                self._restarts[node.name] += 1
-                self._delays_s[node.name] = min(2 * delay_s, MAX_DELAY_S)
-                await start_node(self._system, node)
+            is_running = await node_pid(self._system, node) is not None
+            if is_running or self._is_held(node.name) or node.starting.locked():
+                return
+            log.info("the watchdog restarts %s", node.name)
+            self._restarts[node.name] += 1
+            self._delays_s[node.name] = min(2 * delay_s, MAX_DELAY_S)
+            await start_node(self._system, node)

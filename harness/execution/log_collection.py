@@ -39,30 +39,30 @@ async def collect_logs(cluster: Cluster, system: System, folder: RunFolder) -> l
         _save(folder.node_folder(name) / (LOG if name in nodes else "service.log"), output)
     downloads = []
     for node in cluster.nodes:
-        backend_has_log = node.server or node.name in outputs
-        downloads.append(_download(node, None if backend_has_log else system, folder))
+        backend_has_log = node.server is not None or node.name in outputs
+        downloads.append(_download(node, system, folder, backend_has_log=backend_has_log))
     return [path for paths in await asyncio.gather(*downloads) for path in paths]
 
 
 async def collect_log_times(cluster: Cluster, base_ns: int) -> dict[str, list[tuple[int, int]]]:
-    """Returns when the services wrote the lines that have no timestamp, as line numbers and milliseconds of the run.
-
-    A line is left out if it closely follows the previous one."""
-    times: dict[str, list[tuple[int, int]]] = {}
+    """Returns when the services wrote the lines that have no timestamp, as line numbers and milliseconds of the run."""
     logs = await cluster.stamped_logs() if isinstance(cluster, StampsLogs) else {}
-    for name, output in logs.items():
-        last_ns = None
-        for number, line in enumerate(output.decode(errors="replace").split("\n"), 1):
-            stamp, _, text = line.partition(" ")  # the backend puts its own timestamp before the service's text
-            if find_timestamp(text) is not None:
-                continue
-            written = find_timestamp(stamp)
-            if written is None:
-                continue
-            if last_ns is None or written.time >= last_ns + DISORDER_NS:
-                last_ns = written.time
-                times.setdefault(name, []).append((number, (last_ns - base_ns) // 1_000_000))
-    return times
+    by_service = {name: list(_line_times(output, base_ns)) for name, output in logs.items()}
+    return {name: times for name, times in by_service.items() if times}
+
+
+def _line_times(stamped_log: bytes, base_ns: int) -> Iterator[tuple[int, int]]:
+    last_ns = None
+    for number, line in enumerate(stamped_log.decode(errors="replace").split("\n"), 1):
+        backend_stamp, _, service_text = line.partition(" ")
+        if find_timestamp(service_text) is not None:
+            continue
+        timestamp = find_timestamp(backend_stamp)
+        if timestamp is None:
+            continue
+        if last_ns is None or timestamp.time >= last_ns + DISORDER_NS:  # skips a line that closely follows the last
+            last_ns = timestamp.time
+            yield number, (last_ns - base_ns) // 1_000_000
 
 
 def logs_notice(folder: RunFolder) -> str | None:
@@ -71,17 +71,17 @@ def logs_notice(folder: RunFolder) -> str | None:
     return f"The logs of {', '.join(names)} are in {folder.path / 'nodes'}" if names else None
 
 
-async def _download(node: Node, system: System | None, folder: RunFolder) -> list[str]:
-    """Downloads a node's files, and returns their paths in the run. `system` is None if the backend has its log."""
-    files = {} if system is None else dict(system.log_files(node))
-    expected = [LOG] if system is None else []
+async def _download(node: Node, system: System, folder: RunFolder, *, backend_has_log: bool) -> list[str]:
+    """Downloads a node's files. Returns the paths that the run directory should have, even if a download failed."""
+    remote_paths = {} if backend_has_log else dict(system.log_files(node))
+    also_expected = [LOG] if backend_has_log else []
     try:
-        files |= await list_outputs(node)
+        remote_paths |= await list_outputs(node)
     except RaftstormError as error:
         log.warning("%s", error)
         # An assertion may have failed unseen. A file that is expected but missing keeps the run from passing.
-        expected.append("assertions-1.jsonl")
-    for name, path in files.items():
+        also_expected.append("assertions-1.jsonl")
+    for name, path in remote_paths.items():
         try:
             _save(folder.node_folder(node.name) / name, await node.control.read_file(path))
         except RaftstormError as error:
@@ -89,7 +89,7 @@ async def _download(node: Node, system: System | None, folder: RunFolder) -> lis
     with suppress(RaftstormError):  # only a faulty disk has this log, and writes to it only when it fails
         if content := await node.control.read_file(f"{node.layout.logs}/{DISK_LOG}"):
             _save(folder.node_folder(node.name) / DISK_LOG, content)
-    return [f"nodes/{node.name}/{name}" for name in (*expected, *files)]
+    return [f"nodes/{node.name}/{name}" for name in (*also_expected, *remote_paths)]
 
 
 def _save(path: Path, content: bytes) -> None:

@@ -133,12 +133,9 @@ class Runner:
             self._control.cancel_startup = partial(task.get_loop().call_soon_threadsafe, task.cancel)
         try:
             with capture_harness_log(self._folder), capture_client_log(self._folder.path):
-                await self._record()
+                await self._deploy_and_run()
         except BaseException as error:
-            message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
-            self._save_run(trouble=mask(message, foreign=True) or type(error).__name__)
-            if isinstance(error, StartFailed | ServerEnded) and not self.recording:
-                self._record_start_failure(error if isinstance(error, StartFailed) else StartFailed(str(error)))
+            self._save_fatal_error(error)
             if notice := logs_notice(self._folder):
                 self._display.echo(notice)
                 error.add_note(notice)
@@ -148,7 +145,17 @@ class Runner:
             refresher.cancel()
             self._display.refresh()
 
-    def _record_start_failure(self, error: StartFailed) -> None:
+    def _save_fatal_error(self, error: BaseException) -> None:
+        message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
+        self._save_run(trouble=mask(message, foreign=True) or type(error).__name__)
+        if self.recording:
+            return
+        if isinstance(error, StartFailed):
+            self._save_start_failure(error)
+        elif isinstance(error, ServerEnded):
+            self._save_start_failure(StartFailed(str(error)))
+
+    def _save_start_failure(self, error: StartFailed) -> None:
         self._save_run(start_failure=error.stage, trouble=str(error))
         if error.images:
             self._save_images(error.images)
@@ -180,12 +187,14 @@ class Runner:
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
         log.info("phase: %s", phase_label(name))
         self._progress.begin(name, seconds)
+        command_handler = None
         if name == "main":
             self._control.cancel_startup = None
+            if self._coordinator is not None and self._coordinator.steering is not None:
+                command_handler = self._coordinator.steering.execute
         phase = {"name": name, "begin": self._clock()}
         self._phases.append(phase)
-        steering = self._coordinator.steering if self._coordinator is not None and name == "main" else None
-        self._control.set_handler(None if steering is None else steering.execute)
+        self._control.set_handler(command_handler)
         self._control.enter_phase(name)  # a script sends its first command as soon as it sees this
         try:
             yield
@@ -193,7 +202,7 @@ class Runner:
             self._control.set_handler(None)
             phase["end"] = self._clock()
 
-    async def _record(self) -> None:
+    async def _deploy_and_run(self) -> None:
         name = self._plan.cluster_name or self._folder.name
         deployment = Deployment(self._plan, name, self._display, self._progress, self._phase, self._folder)
         async with deploy_cluster(deployment, self._system) as cluster:
@@ -217,46 +226,33 @@ class Runner:
             self._capture = PacketCapture(cluster.nodes)
             with self._phase("keeping traffic"):
                 await self._capture.start()
-
-        def write_status(status: bytes) -> None:
-            with suppress(OSError):  # only the report needs this file, so keep polling
-                status_file.write(mask(status))
-
-        monitor = Monitor(
-            world,
-            self._system,
-            cluster.nodes,
-            write_status,
-            wall_base_ns=world.wall_base_ns,
-            topology=self._plan.topology,
-        )
+        monitor = self._create_monitor(world, cluster, status_file)
         self._progress.leader = lambda: _describe_leader(monitor)
         self._accidents = AccidentDetector(cluster, world.now, faulty_disks=self._plan.faulty_disks)
-        count_failures = partial(self._count_failures, cluster)
-        watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, count_failures, self._accidents)
-        watcher.on_failed_restart = self._on_failed_restart
-        watcher.read_log = partial(self._read_log, cluster)
+        watcher = self._create_watcher(world, cluster, monitor)
         monitor.start()
         try:
             await self._start_up(world, cluster, monitor, watcher)
             await self._record_version(world, cluster)
-            with closing(Recorder(self._folder.history_path, world.now)) as recorder:
-                recorder.subscribe(self._progress.observe)
-                recorder.subscribe(watcher.observe)
-                recorder.subscribe(monitor.leadership.observe)
-                capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
-                async with client_paths(world, self._plan, cluster.nodes, capabilities) as (nodes, capabilities):
-                    environment = Environment(world, self._system, nodes, capabilities)
-                    await self._drive(world, environment, cluster, monitor, recorder, watcher)
+            await self._record_history(world, cluster, monitor, watcher)
         finally:
             monitor.stop()
-            with self._phase("collecting logs"):
-                files = await self._collect(cluster)
-                if log_times := await collect_log_times(cluster, world.wall_base_ns):
-                    self._save_run(log_times=log_times)
-            self._save_run(exits=msgspec.to_builtins(watcher.exits))
-            evidence = file_sizes(self._folder, [HISTORY, *files])
-            self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
+            await self._collect_evidence(world, cluster, watcher)
+
+    def _create_monitor(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> Monitor:
+        def write(status: bytes) -> None:
+            with suppress(OSError):  # only the report needs this file, so keep polling
+                status_file.write(mask(status))
+
+        topology = self._plan.topology
+        return Monitor(world, self._system, cluster.nodes, write, wall_base_ns=world.wall_base_ns, topology=topology)
+
+    def _create_watcher(self, world: RealWorld, cluster: Cluster, monitor: Monitor) -> ExitWatcher:
+        count_failures = partial(self._count_failures, cluster)
+        watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, count_failures, self._accidents)
+        watcher.on_failed_restart = self._on_failed_restart
+        watcher.read_log = partial(self._read_log, cluster)
+        return watcher
 
     async def _start_up(self, world: RealWorld, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher) -> None:
         """Raises StartFailed if the cluster does not serve. One that serves without some node is tested as it is."""
@@ -275,19 +271,22 @@ class Runner:
             reported = await self._system.version(world, node, timeout_s=self._experiment.call_timeout)
             self._save_run(tested={**self.run["tested"], "version": reported})
 
-    async def _drive(
-        self,
-        world: RealWorld,
-        environment: Environment,
-        cluster: Cluster,
-        monitor: Monitor,
-        recorder: Recorder,
-        watcher: ExitWatcher,
+    async def _record_history(self, world: RealWorld, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher) -> None:
+        with closing(Recorder(self._folder.history_path, world.now)) as recorder:
+            recorder.subscribe(self._progress.observe)
+            recorder.subscribe(watcher.observe)
+            recorder.subscribe(monitor.leadership.observe)
+            cluster_capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
+            async with client_paths(world, self._plan, cluster.nodes, cluster_capabilities) as (nodes, capabilities):
+                environment = Environment(world, self._system, nodes, capabilities)
+                self._set_up_coordinator(environment, cluster, monitor, recorder)
+                await self._run_watching_exits(world, cluster, watcher)
+
+    def _set_up_coordinator(
+        self, environment: Environment, cluster: Cluster, monitor: Monitor, recorder: Recorder
     ) -> None:
-        """Runs the clients and the faults. Harness errors in this phase are recorded instead of raised."""
-        capabilities = environment.capabilities
         variants = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
-        manual_faults = restrict_variants(kinds_for(capabilities), variants)
+        manual_faults = restrict_variants(kinds_for(environment.capabilities), variants)
         self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
         self._save_run(recovery=msgspec.to_builtins(self._coordinator.recovery_terms))
         if self._coordinator.steering is not None:
@@ -295,8 +294,11 @@ class Runner:
             self._coordinator.steering.read_log = partial(self._read_log, cluster)
         if self.stopped:
             self._coordinator.stop()
+
+    async def _run_watching_exits(self, world: RealWorld, cluster: Cluster, watcher: ExitWatcher) -> None:
+        """Runs the clients and the faults. Harness errors in this phase are recorded instead of raised."""
         with self._recording_errors():
-            await watcher.guard(self._coordinate(world, cluster), partial(self._on_crash, cluster, watcher))
+            await watcher.guard(self._run_coordinator(world, cluster), partial(self._on_crash, cluster, watcher))
         with self._recording_errors():
             await watcher.inspect_all()
             await self._accidents.check()
@@ -318,7 +320,7 @@ class Runner:
         finally:
             self._cutoff = None
 
-    async def _coordinate(self, world: RealWorld, cluster: Cluster) -> None:
+    async def _run_coordinator(self, world: RealWorld, cluster: Cluster) -> None:
         assert self._coordinator is not None
         delay = SchedulingDelay()
         background = [world.spawn(measure_delay(world, delay), name="delay")]
@@ -327,7 +329,7 @@ class Runner:
         try:
             await self._verify_drift(world, cluster)
             if self._experiment.steered and self._coordinator.steering is not None:
-                background.append(world.spawn(self._end_unattended(self._coordinator.steering), name="idle"))
+                background.append(world.spawn(self._stop_when_idle(self._coordinator.steering), name="idle"))
                 background.append(world.spawn(run_online_checker(self._folder, self._control.publish), name="checker"))
             await self._run_until_cutoff(self._coordinator)
             await self._verify_drift(world, cluster)
@@ -362,7 +364,7 @@ class Runner:
                     connections.update((roles[node.name], role) for role in called if role and role != roles[node.name])
             self._save_run(connections=sorted(connections))
 
-    async def _end_unattended(self, steering: Controller) -> None:
+    async def _stop_when_idle(self, steering: Controller) -> None:
         """Ends the main phase once no control client has been connected for `--idle-timeout` seconds."""
         timeout_s = self._experiment.unattended
         await wait_until_idle(self._control, timeout_s)
@@ -442,13 +444,17 @@ class Runner:
             self._display.echo(message)
             self._save_run(trouble=f"{self.run.get('trouble', '')} {message}".strip())
 
-    async def _collect(self, cluster: Cluster) -> list[str]:
-        files = await collect_logs(cluster, self._system, self._folder)
-        if (capture := self._capture) is not None:
-            await asyncio.gather(
-                *(capture.collect(node, self._folder.node_folder(node.name)) for node in cluster.nodes)
-            )
-        return files
+    async def _collect_evidence(self, world: RealWorld, cluster: Cluster, watcher: ExitWatcher) -> None:
+        with self._phase("collecting logs"):
+            files = await collect_logs(cluster, self._system, self._folder)
+            if self._capture is not None:
+                downloads = [self._capture.collect(node, self._folder.node_folder(node.name)) for node in cluster.nodes]
+                await asyncio.gather(*downloads)
+            if log_times := await collect_log_times(cluster, world.wall_base_ns):
+                self._save_run(log_times=log_times)
+        self._save_run(exits=msgspec.to_builtins(watcher.exits))
+        evidence = file_sizes(self._folder, [HISTORY, *files])
+        self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
 
 
 def _node_metadata(node: Node) -> dict[str, Any]:

@@ -74,26 +74,27 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
 
 async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check], None]) -> bool:
     """Reports each check, and returns True if none has failed."""
-    world, system = RealWorld(0), plan.system  # the seed is fixed
-    passed = True
+    world = RealWorld(0)  # the seed is fixed
+    system = plan.system
     monitor = Monitor(  # its callback discards the statuses, because a diagnosis stores none
         world, system, cluster.nodes, lambda _: None, wall_base_ns=world.wall_base_ns, topology=plan.topology
     )
     nodes = {node.name: node for node in cluster.nodes}
-    diagnosis = _Diagnosis(plan, world, system, nodes, cluster.capabilities(world, system), monitor)
+    cluster_capabilities = cluster.capabilities(world, system)
+    passed = True
     monitor.start()
     try:
         watcher = ExitWatcher(world, system, cluster.nodes, monitor)
-        diagnosis.unhealthy = await complete_startup(world, system, cluster, monitor, watcher) or ""
-        async with client_paths(world, plan, cluster.nodes, diagnosis.capabilities) as (_, capabilities):
-            diagnosis.capabilities = capabilities
-            async for check in diagnosis.run():
+        health_problem = await complete_startup(world, system, cluster, monitor, watcher)
+        async with client_paths(world, plan, cluster.nodes, cluster_capabilities) as (_, capabilities):
+            async for check in _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem).run():
                 report(check)
                 if check.ok is False:  # None means that it was skipped
                     passed = False
-        for problem in system.take_program_problems() if isinstance(system, RunsClientProgram) else ():
-            report(Check("protocol", False, problem, "see `raftstorm docs client-programs`"))
-            passed = False
+        if isinstance(system, RunsClientProgram):
+            for problem in system.take_program_problems():
+                report(Check("protocol", False, problem, "see `raftstorm docs client-programs`"))
+                passed = False
     finally:
         monitor.stop()
     world.raise_unretrieved()
@@ -105,8 +106,9 @@ def _variants_to_try(kinds: Iterable[FaultKind]) -> Iterator[tuple[FaultKind, st
 
     The role is empty for the variants that name none."""
     for kind in filterfalse(is_triggered, kinds):  # a trigger only performs other kinds of fault, which are tried
-        for role, variants in groupby(kind.variants, key=lambda name: name.partition(IN_ROLE)[2]):
-            yield kind, role, min(variants, key=lambda name: not has_single_target(name))
+        for role, group in groupby(kind.variants, key=lambda name: name.partition(IN_ROLE)[2]):
+            variants = list(group)
+            yield kind, role, next(filter(has_single_target, variants), variants[0])
 
 
 @dataclass
@@ -117,8 +119,8 @@ class _Diagnosis:
     nodes: dict[str, Node]
     capabilities: Capabilities
     monitor: Monitor
-    unhealthy: str = ""
-    """Why the latest wait for a healthy cluster failed, or an empty string if it did not."""
+    health_problem: str | None
+    """Why the cluster is unhealthy, if it is. It is updated after each fault."""
 
     async def run(self) -> AsyncIterator[Check]:
         for node in self.nodes.values():
@@ -127,20 +129,26 @@ class _Diagnosis:
             hint = 'status() must return "leader" for one node; without status(), a read must succeed'
             yield Check("cluster", False, "no node leads or serves requests", hint)
             return
-        if self.unhealthy:
+        if self.health_problem:
             hint = "see the servers' logs, and check status()"
-            yield Check("cluster", False, f"is unhealthy: {self.unhealthy}", hint)
+            yield Check("cluster", False, f"is unhealthy: {self.health_problem}", hint)
         async for check in check_leadership(self.system, self.monitor.leadership):
             yield check
         client_nodes = self.plan.topology.client_nodes
         target = self.nodes[serving if serving in client_nodes else client_nodes[0]]
         async for check in check_operations(self.world, self.system, target):
             yield check
-        if not self.unhealthy and self.plan.kinds and self.monitor.leader() is not None:
+        async for check in self._check_faults():
+            yield check
+
+    async def _check_faults(self) -> AsyncIterator[Check]:
+        may_inject_faults = bool(self.plan.kinds) and not self.health_problem
+        if may_inject_faults and self.monitor.leader() is not None:
             capabilities = self.capabilities.without(self.plan.limitations)
             yield await check_failover(self.world, self._view(), capabilities, self.monitor)
-            if not await self._wait_recovered():
-                yield Check("recovery", False, f"after the failover, {self.unhealthy}", "see the servers' logs")
+            self.health_problem = await self._wait_healthy()
+            if self.health_problem:
+                yield Check("recovery", False, f"after the failover, {self.health_problem}", "see the servers' logs")
         for kind, role, variant in _variants_to_try(self.plan.kinds.values()):
             yield await self._check_fault(kind, role, variant)
         for check in self._unavailable_faults():
@@ -148,13 +156,15 @@ class _Diagnosis:
 
     async def _check_fault(self, kind: FaultKind, role: str, variant: str) -> Check:
         item = f"{kind.name} fault on {role}" if role else f"{kind.name} fault"
-        if self.unhealthy:
-            return Check(item, None, f"not tried, because {self.unhealthy}")
-        ok, found = await self._try_fault(kind, variant)  # `ok` is None without a target, and stays so below
-        recovered = await self._wait_recovered()
-        if not recovered:
-            found += f"; the cluster did not recover: {self.unhealthy}"
-        return Check(item, ok and recovered, found, "see the servers' logs, or leave this fault out")
+        if self.health_problem:
+            return Check(item, None, f"not tried, because {self.health_problem}")
+        ok, description = await self._try_fault(kind, variant)
+        self.health_problem = await self._wait_healthy()
+        if self.health_problem:
+            description += f"; the cluster did not recover: {self.health_problem}"
+            if ok is not None:  # a skipped check stays skipped
+                ok = False
+        return Check(item, ok, description, "see the servers' logs, or leave this fault out")
 
     def _unavailable_faults(self) -> Iterator[Check]:
         # The plan's limitations were found before the images were pulled, so some of them may no longer apply.
@@ -166,8 +176,8 @@ class _Diagnosis:
             elif needs in self.plan.limitations:
                 yield Check(f"{name} fault", None, "not tried, because the image was not here yet: run doctor again")
 
-    async def _wait_recovered(self) -> bool:
-        """Waits for a healthy cluster, updates `unhealthy`, and returns whether the cluster has recovered.
+    async def _wait_healthy(self) -> str | None:
+        """Returns None once the cluster is healthy, or its problem after a timeout.
 
         Meanwhile the watcher restarts the servers that a fault has made exit by design."""
 
@@ -176,9 +186,7 @@ class _Diagnosis:
 
         watcher = ExitWatcher(self.world, self.system, list(self.nodes.values()), self.monitor)
         waiting = wait_whole(self.world, self.monitor, startup_timeout_s(self.system))
-        problem = await watcher.guard(waiting, ignore)
-        self.unhealthy = problem or ""
-        return not problem
+        return await watcher.guard(waiting, ignore)
 
     def _view(self) -> ClusterView:
         topology, versions = self.plan.topology, self.capabilities.versions
@@ -253,7 +261,8 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     Isolation is preferred to a kill, whose closed connections let some systems react before their timeout."""
     leader = view.leader
     followers = [name for name in view.members_only().replicas if name not in (leader, *view.leaders)]
-    if leader is None or not followers or not (capabilities.network or capabilities.processes):
+    can_isolate_or_kill = capabilities.network or capabilities.processes
+    if leader is None or not followers or not can_isolate_or_kill:
         return Check(FAILOVER, None, "not measured: it takes a leader, a follower, and partition or kill faults")
     if monitor.leadership.several_leaders:
         return Check(FAILOVER, None, "not measured: without groups, its successor could be any of the other leaders")
@@ -266,13 +275,10 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
         begun = await fault.begin(FAILOVER, capabilities)
         if not begun.effective:
             return Check(FAILOVER, None, f"not measured: {leader} could not be {action}: {begun.reason}")
-        deadline_ns = began_ns + FAILOVER_TIMEOUT_S * 1e9
-        while not _has_successor(monitor, view, followers):
-            if world.now() >= deadline_ns:
-                found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
-                return Check(FAILOVER, None, found)
-            monitor.poll_faster(1.0)
-            await world.sleep(FAST_INTERVAL_S)
+        if not await _wait_successor(world, monitor, view, followers, began_ns):
+            return Check(
+                FAILOVER, None, f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
+            )
         seconds = (world.now() - began_ns) / 1e9
     finally:
         await fault.end(FAILOVER, capabilities)
@@ -288,6 +294,15 @@ def recommend_pace(failover_s: float) -> tuple[int, int]:
     return interval_s, INTERVALS_PER_RUN * interval_s
 
 
-def _has_successor(monitor: Monitor, view: ClusterView, followers: list[str]) -> bool:
-    statuses = monitor.leadership.group_statuses().get(view.group, {}) if view.group else monitor.view()
-    return any(status and status.role == "leader" for status in map(statuses.get, followers))
+async def _wait_successor(
+    world: World, monitor: Monitor, view: ClusterView, followers: list[str], began_ns: int
+) -> bool:
+    """Returns True as soon as one of the followers leads, or False after the timeout."""
+    while True:
+        statuses = monitor.leadership.group_statuses().get(view.group, {}) if view.group else monitor.view()
+        if any(status and status.role == "leader" for status in map(statuses.get, followers)):
+            return True
+        if world.now() >= began_ns + FAILOVER_TIMEOUT_S * 1e9:
+            return False
+        monitor.poll_faster(1.0)
+        await world.sleep(FAST_INTERVAL_S)

@@ -167,34 +167,47 @@ def _check_samples(events: list[Event], system: System, workload: Any) -> Iterat
 
 
 async def _run_script(world: World, system: System, client: Any, script: list[Step]) -> AsyncIterator[Check]:
-    value = None  # the result of the latest call, which the next step may take as its TOKEN
+    last_result = None
     for step in script:
         if step.method in traits(system).omitted_operations:
             yield Check(step.method, None, "not implemented; workloads can run without it")
             return
-        arguments = [value if argument == TOKEN else argument for argument in step.arguments]
-        for keywords in _keywords(step.method, system):
-            if keywords.get("mode") in ("sequential", "stale", "eventual"):
+        arguments = [last_result if argument == TOKEN else argument for argument in step.arguments]
+        for keywords in _keywords_per_call(step.method, system):
+            read_mode = keywords.get("mode")
+            if read_mode in ("sequential", "stale", "eventual"):
                 await world.sleep(WEAK_READ_DELAY_S)
-            shown = [_show_argument(argument) for argument in arguments]
-            if "mode" in keywords and len(system.read_modes) > 1:
-                shown.append(f"mode={keywords['mode']!r}")
-            item = _describe_call(system, step.method, ", ".join(shown))
+            call_text = _describe_call(system, step.method, _show_arguments(system, arguments, read_mode))
             try:
-                response = await getattr(client, step.method)(*arguments, **keywords)
-                value = response.value if response.matched else REFUSED
+                last_result = await _call(client, step, arguments, keywords)
             except Exception as error:
-                # Where a rejection is expected, any definite failure counts as one.
-                rejection = Definite if step.expected == REFUSED else Refused
-                if not isinstance(error, rejection):
-                    yield Check(item, False, describe_failure(error), MUST_SUCCEED)
-                    return
-                value = REFUSED
-            if not _matches(value, step.expected):
-                expected = "success" if step.expected == ANY else _show(step.expected)
-                yield Check(item, False, f"returned {_show(value)}", f"expected {expected}")
+                yield Check(call_text, False, describe_failure(error), MUST_SUCCEED)
                 return
-            yield Check(item, True, "succeeded" if step.expected == ANY else f"returned {_show(value)}")
+            check = _check_result(call_text, last_result, step.expected)
+            yield check
+            if not check.ok:
+                return
+
+
+async def _call(client: Any, step: Step, arguments: list[Any], keywords: Mapping[str, Any]) -> Any:
+    """Returns the result, or REFUSED. Where a rejection is expected, any definite failure counts as a rejection."""
+    rejection = Definite if step.expected == REFUSED else Refused
+    try:
+        response = await getattr(client, step.method)(*arguments, **keywords)
+    except rejection:
+        return REFUSED
+    return response.value if response.matched else REFUSED
+
+
+def _check_result(call_text: str, result: Any, expected: Any) -> Check:
+    if expected == ANY:
+        if result == REFUSED:
+            return Check(call_text, False, f"returned {REFUSED}", "expected success")
+        return Check(call_text, True, "succeeded")
+    matches = isinstance(result, int) if expected == TOKEN else result == expected
+    if matches:
+        return Check(call_text, True, f"returned {_show(result)}")
+    return Check(call_text, False, f"returned {_show(result)}", f"expected {_show(expected)}")
 
 
 def _describe_call(system: System, method: str, arguments: str) -> str:
@@ -210,19 +223,18 @@ def _describe_call(system: System, method: str, arguments: str) -> str:
     return f"{method}({arguments})"
 
 
-def _keywords(method: str, system: System) -> list[dict[str, Any]]:
+def _keywords_per_call(method: str, system: System) -> list[dict[str, Any]]:
     """Returns the keyword arguments for each call of a method. A read is called once in each mode."""
     if method in READS:
         return [{"mode": mode, "min_index": 0} for mode in system.read_modes]
     return [{"after": 0, "seconds": 1.0} if method == "watch" else {}]
 
 
-def _matches(value: Any, expected: Any) -> bool:
-    if expected == TOKEN:
-        return isinstance(value, int)
-    if expected == ANY:
-        return bool(value != REFUSED)
-    return bool(value == expected)
+def _show_arguments(system: System, arguments: list[Any], read_mode: str | None) -> str:
+    texts = [_show_argument(argument) for argument in arguments]
+    if read_mode is not None and len(system.read_modes) > 1:
+        texts.append(f"mode={read_mode!r}")
+    return ", ".join(texts)
 
 
 def _show(value: Any) -> str:

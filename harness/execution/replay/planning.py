@@ -3,7 +3,7 @@
 A simulated run is determined by its options, seed, schedule and interactive commands. A real run is not, so the faults
 in its history become a schedule. So do those of a simulated run that is replayed on real nodes.
 
-The option "steered" is the stored key of --interactive, and a *session* is a run with that option.
+`overrides` are the options that the user gives for the replay. The option "steered" is the stored key of --interactive.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from dataclasses import replace
 from math import ceil
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -47,7 +47,7 @@ _SIMULATOR_OPTIONS: Final = frozenset({"steered", *SIMULATOR_OPTIONS})
 _RANDOM_FAULT_OPTIONS: Final = frozenset({"nemesis-interval", "schedule-shape"})
 _STOP: Final = ("stop",)
 _RECOVERY_NS: Final = 5 * NS
-"""How long a session that ended abruptly continues, so that a fixed node can recover and serve requests."""
+"""How long an interactive run that ended abruptly continues, so that a fixed node can recover and serve requests."""
 
 
 class _SimulationRecord(msgspec.Struct):
@@ -58,51 +58,72 @@ class _SimulationRecord(msgspec.Struct):
     killed_at_ns: int | None = msgspec.field(name="stood_ns", default=None)
 
 
+class _Recording(NamedTuple):
+    """What a replay takes from the recorded run, before the overrides are applied."""
+
+    experiment: Experiment
+    inherited_options: dict[str, Any]
+    script: Script | None
+    """The faults to repeat, unless the seed determines them."""
+    commands: tuple[RecordedCommand, ...] | None = None
+    """The commands to repeat. Only the exact replay of a simulation has them."""
+
+
 def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) -> tuple[Plan, str]:
     """Returns the plan for a replay, with the recorded options as defaults, and a possibly empty notice about it.
 
     `scratch` is a directory for its schedule file. Raises BadInput, CannotRun or StoreError."""
-    run = folder.run()
-    metadata, experiment = parse_metadata(run), parse_options(run)
-    if not metadata.options:
-        raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
-    commands = None
-    _check_files(run, overrides)
-    origin = Origin.of_run(folder)
-    _select_plugins(experiment, overrides, origin)
-    if experiment.simulated and _same_backend(experiment, overrides):
-        simulation = _simulation_record(folder, run)
-        experiment = parse_options(run | {"options": simulation.options})  # before the swarm's random choices
-        options = _inherited_options(experiment, overrides, origin)
-        script = None if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
-        options["steered"] = _is_interactive(run)
-        commands = _commands(simulation, metadata, options["steered"])
-        if "time-limit" in overrides:  # the user's limit replaces the recorded stop
-            commands = tuple(command for command in commands if command.words != _STOP)
-    else:
-        # The run cannot be repeated exactly, so its faults become a schedule.
-        inherited = _inherited_options(experiment, overrides, origin)
-        options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
-        script, options["time-limit"] = _recorded_timeline(folder, run, experiment, metadata)
-        if not experiment.simulated and _tore_at_any_byte(run, folder):
-            script = replace(script, faults=tuple(replace(each, any_byte=True) for each in script.faults))
-        if not experiment.simulated and metadata.phase(final_restart.PHASE) is not None:
-            options["final-restart"] = True  # a schedule turns it off by default
-    options = _without_removed(override(options, overrides), experiment)
-    if script is not None and not overrides.keys() & {"nemesis", "schedule"}:
+    recording = _read_recording(folder, overrides)
+    options = _without_removed(override(recording.inherited_options, overrides), recording.experiment)
+    overrides_faults = "nemesis" in overrides or "schedule" in overrides
+    if recording.script is not None and not overrides_faults:
         if unused := sorted(overrides.keys() & _RANDOM_FAULT_OPTIONS):
             raise BadInput(
                 f"--{unused[0]} does not apply to recorded faults: add --nemesis to replay with random faults."
             )
-        options |= _schedule_options(_truncate(script, options["time-limit"]), scratch)
-    return _prepare(options, overrides, commands)
+        options |= _write_schedule(_truncate(recording.script, options["time-limit"]), scratch)
+    return _create_plan(options, overrides, recording.commands)
 
 
-def _without_removed(options: Mapping[str, Any], recorded: Experiment) -> dict[str, Any]:
-    """Leaves out the recorded options that the user has removed with "none", as in `--bug none`."""
-    removable = {"bug", *explicit_options(msgspec.to_builtins(recorded))}
-    removed = {name for name in removable if options.get(name) == NONE}
-    return {name: value for name, value in options.items() if name not in removed}
+def _read_recording(folder: RunFolder, overrides: Mapping[str, Any]) -> _Recording:
+    run = folder.run()
+    metadata = parse_metadata(run)
+    experiment = parse_options(run)
+    if not metadata.options:
+        raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
+    _check_files(run, overrides)
+    origin = Origin.of_run(folder)
+    inherited = _inherited_options(experiment, overrides, origin)
+    _load_plugins(normalize({**inherited, **overrides}))
+    if experiment.simulated and _same_backend(experiment, overrides):
+        return _read_for_exact_replay(folder, run, overrides, origin)
+
+    script, length_s = _recorded_timeline(folder, run, experiment, metadata)
+    options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
+    options["time-limit"] = length_s
+    if not experiment.simulated:
+        if _tore_at_any_byte(run, folder):
+            script = replace(script, faults=tuple(replace(fault, any_byte=True) for fault in script.faults))
+        if metadata.phase(final_restart.PHASE) is not None:
+            options["final-restart"] = True  # a schedule turns it off by default
+    return _Recording(experiment, options, script)
+
+
+def _read_for_exact_replay(
+    folder: RunFolder, run: Mapping[str, Any], overrides: Mapping[str, Any], origin: Origin
+) -> _Recording:
+    metadata = parse_metadata(run)
+    simulation = _simulation_record(folder, run)
+    experiment = parse_options({**run, "options": simulation.options})  # before the swarm's random choices
+    options = _inherited_options(experiment, overrides, origin) | {"steered": _is_interactive(run)}
+    script = None if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
+    if _is_interactive(run):
+        commands = _commands_with_final_stop(simulation, metadata)
+    else:
+        commands = _stop_if_ended_early(simulation, metadata)
+    if "time-limit" in overrides:  # the user's limit replaces the recorded stop
+        commands = tuple(command for command in commands if command.words != _STOP)
+    return _Recording(experiment, options, script, commands)
 
 
 def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
@@ -112,39 +133,29 @@ def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
 
 
 def _is_interactive(run: Mapping[str, Any]) -> bool:
-    """Returns True for an interactive run. If a stored simulation was reopened, only its commands show that."""
-    return bool(mapping(run.get("options")).get("steered") or mapping(run.get("simulation")).get("by_hand"))
+    has_option = mapping(run.get("options")).get("steered")
+    has_commands = mapping(run.get("simulation")).get("by_hand")  # a reopened simulation lacks the option
+    return bool(has_option or has_commands)
 
 
 def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
     """Raises BadInput with the commit to check out if the system's files are not here, as in a downloaded artifact."""
-    commit, recorded = str(mapping(run.get("tested")).get("commit")), mapping(run.get("options"))
+    commit = str(mapping(run.get("tested")).get("commit"))
+    if not is_commit_id(commit):
+        return
+    recorded_options = mapping(run.get("options"))
     for name in ("node-source", "compose", "system", "server"):
         path = split(str(overrides.get(name, NONE)))[0]
         is_file = path.endswith(".py") if name == "system" else path != NONE  # a system may also be given by name
-        if is_file and not Path(path).exists() and recorded.get(name) and is_commit_id(commit):
+        if is_file and recorded_options.get(name) and not Path(path).exists():
             raise BadInput(
                 f"--{name} {path} does not exist here. An artifact holds no code: unpack it in your repository, run "
                 f"`{checkout_command(commit)}`{' and your build' if name == 'server' else ''}, and repeat the command."
             )
 
 
-def _prepare(
-    options: Mapping[str, Any], overrides: Mapping[str, Any], commands: tuple[RecordedCommand, ...] | None
-) -> tuple[Plan, str]:
-    # An interactive run refuses --runs, but its replay does not. So the options are validated as if it were ordinary.
-    steered = options.get("steered", False)
-    plan, notice = prepare_plan({**options, "steered": False})
-    # The recorded schedule was loaded from a temporary file, so the new run refers to its own copy instead.
-    own_copy = plan.experiment.schedule and SCHEDULE  # None for a run without a schedule
-    schedule = overrides.get("schedule", own_copy)
-    experiment = msgspec.structs.replace(plan.experiment, steered=steered, schedule=schedule)
-    return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
-
-
-def _select_plugins(experiment: Experiment, overrides: Mapping[str, Any], origin: Origin) -> None:
+def _load_plugins(options: Mapping[str, Any]) -> None:
     """Makes the faults in the user's own files available, since the recording refers to them by name."""
-    options = normalize({**_inherited_options(experiment, overrides, origin), **overrides})
     select_plugins({key: options[key] for key in ("system", "plugin") if options[key] not in (NONE, [NONE])})
 
 
@@ -167,21 +178,22 @@ def _simulation_record(folder: RunFolder, run: Mapping[str, Any]) -> _Simulation
         raise BadInput(f"{folder.name} cannot be replayed: `simulation` in run.json is invalid ({error}).") from error
 
 
-def _commands(simulation: _SimulationRecord, metadata: RunMetadata, steered: bool) -> tuple[RecordedCommand, ...]:
-    """Returns the interactive commands recorded in a simulated run, including the one that ended it."""
-    if not steered:
-        if simulation.killed_at_ns is not None:
-            return (_stop_at(simulation.killed_at_ns),)
-        main = metadata.phase("main")
-        if metadata.interrupted is None or main is None:
-            return ()
-        earliest_s = metadata.interrupted.seconds - 0.0005  # it was rounded to milliseconds
-        return (_stop_at(main.begin + round(earliest_s * NS)),)
+def _commands_with_final_stop(simulation: _SimulationRecord, metadata: RunMetadata) -> tuple[RecordedCommand, ...]:
     if any(command.words == _STOP for command in simulation.commands):
         return simulation.commands
-    # The session was killed, or a violation ended it. Without a stop, a fixed node would run for a virtual day.
+    # The run was killed, or a violation ended it. Without a stop, a fixed node would run for a virtual day.
     end_ns = simulation.killed_at_ns or round((metadata.run_seconds or 0) * NS)
     return (*simulation.commands, _stop_at(end_ns + _RECOVERY_NS))
+
+
+def _stop_if_ended_early(simulation: _SimulationRecord, metadata: RunMetadata) -> tuple[RecordedCommand, ...]:
+    if simulation.killed_at_ns is not None:
+        return (_stop_at(simulation.killed_at_ns),)
+    main = metadata.phase("main")
+    if metadata.interrupted is None or main is None:
+        return ()
+    earliest_s = metadata.interrupted.seconds - 0.0005  # it was rounded to milliseconds
+    return (_stop_at(main.begin + round(earliest_s * NS)),)
 
 
 def _stop_at(at_ns: int) -> RecordedCommand:
@@ -233,6 +245,28 @@ def _as_far_as_played(script: Script, history: History, length_s: float) -> tupl
     return replace(script, faults=faults, timed_commands=timed), max(end_s, SLOWER_MACHINE_FACTOR * length_s)
 
 
+def _without_removed(options: Mapping[str, Any], recorded: Experiment) -> dict[str, Any]:
+    """Leaves out the recorded options that the user has removed with "none", as in `--bug none`."""
+    removable = {"bug", *explicit_options(msgspec.to_builtins(recorded))}
+    removed = {name for name in removable if options.get(name) == NONE}
+    return {name: value for name, value in options.items() if name not in removed}
+
+
+def _create_plan(
+    options: Mapping[str, Any], overrides: Mapping[str, Any], commands: tuple[RecordedCommand, ...] | None
+) -> tuple[Plan, str]:
+    # Validation refuses --interactive with --runs, which a replay may combine. So --interactive is set afterwards.
+    plan, notice = prepare_plan({**options, "steered": False})
+    if "schedule" in overrides:
+        schedule = overrides["schedule"]
+    elif plan.experiment.schedule:
+        schedule = SCHEDULE  # the copy in the new run's directory, instead of the temporary file
+    else:
+        schedule = None
+    experiment = msgspec.structs.replace(plan.experiment, steered=options.get("steered", False), schedule=schedule)
+    return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
+
+
 def _truncate(script: Script, length_s: float) -> Script:
     return Script(
         tuple(replace(each, until_s=min(each.until_s, length_s)) for each in script.faults if each.at_s < length_s),
@@ -241,7 +275,7 @@ def _truncate(script: Script, length_s: float) -> Script:
     )
 
 
-def _schedule_options(script: Script, scratch: Path) -> dict[str, Any]:
+def _write_schedule(script: Script, scratch: Path) -> dict[str, Any]:
     """Writes the script to a file, so that it is validated like any schedule. Returns the options that load it."""
     if script == Script():
         return {"nemesis": NONE}
