@@ -8,7 +8,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import click
 import msgspec
@@ -55,6 +55,17 @@ USUAL_OPTIONS: Final = (
     *("compose", "system", "minutes", "keep-going", "expected", "param"),
     *("workload", "nemesis", "jobs", "seed", "resume", "json"),
 )
+
+
+class _SearchOptions(NamedTuple):
+    """The options of the search as a whole, which are not passed on to its runs."""
+
+    seed: int | None
+    name: str | None
+    results: str | None
+    keep_going: bool
+    jobs: int | None
+    workers: str | None
 
 
 @click.command(cls=RunCommand, usual=USUAL_OPTIONS)
@@ -116,25 +127,28 @@ def explore(
     occurred), 3 could not run, 130 interrupted before anything failed.
     """
     given = override(load_file(experiment) if experiment else {}, normalize(given_options(flags)))
-    search_wide = {key: given.pop(key, None) for key in OWN_OPTIONS}
-    runs = search_wide.pop("runs")
+    runs = given.pop("runs", None)
+    fixed_at_start = {key: given.pop(key, None) for key in ("seed", "name", "results")}
+    search = _SearchOptions(**fixed_at_start, keep_going=keep_going, jobs=jobs, workers=workers)
     require_positive(minutes=minutes, runs=runs, jobs=jobs)
     if workers is not None:
-        _reject({"jobs": jobs}, "--workers, which uses every worker thread")
+        _reject_if_given({"jobs": jobs}, "--workers, which uses every worker thread")
     if resume is None:
         store = None
         is_real = _selects_real_nodes(given, from_file=experiment is not None)
     else:
         learning_flag = "learn" if learns else "blind"  # `learns` is None if neither flag was given
-        _reject(search_wide | {learning_flag: learns}, "--resume, which keeps the original options")
+        _reject_if_given(fixed_at_start | {learning_flag: learns}, "--resume, which keeps the original options")
         store = open_search(resume)
-        given, is_real = _resumed_options(store, given, from_file=experiment is not None), store.settings.real
+        is_real = store.settings.real
+        given = _resumed_options(store, given, from_file=experiment is not None)
     if learns:
         echo("--learn has no effect: searches always use consecutive seeds.", err=True)
-    create_session = _real_session if is_real else _simulated_session
-    session = create_session(given, store, search_wide, keep_going=keep_going, jobs=jobs, workers=workers)
-    is_limited_by_runs_only = minutes is None and runs is not None
-    session.run(None if is_limited_by_runs_only else 60 * (minutes or DEFAULT_MINUTES), runs)
+    session = _real_session(given, search, store) if is_real else _simulated_session(given, search, store)
+    if minutes is None and runs is None:
+        minutes = DEFAULT_MINUTES
+    budget_s = None if minutes is None else 60 * minutes
+    session.run(budget_s, runs)
     _report(session, as_json)
 
 
@@ -153,8 +167,7 @@ def _report(session: Session, as_json: bool) -> None:
     raise click.exceptions.Exit(EXIT_CODES[session.verdict])
 
 
-def _reject(options: Mapping[str, Any], conflict: str) -> None:
-    """Raises BadInput if any of these options was given."""
+def _reject_if_given(options: Mapping[str, Any], conflict: str) -> None:
     for name, value in options.items():
         if value is not None:
             raise BadInput(f"--{name} cannot be combined with {conflict}.")
@@ -174,47 +187,37 @@ def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file:
     repeatable = explicit_options(stored)
     if not from_file:  # a file may repeat the other options, since it usually is the one that started the search
         others = {key: given[key] for key in given if key not in repeatable}
-        _reject(others, "--resume, which keeps the original options")
+        _reject_if_given(others, "--resume, which keeps the original options")
     require_trusted(stored, given, store.origin)
     return stored | {key: given[key] for key in repeatable if key in given}
 
 
-def _real_session(
-    given: Mapping[str, Any],
-    store: SearchStore | None,
-    search_wide: Mapping[str, Any],
-    keep_going: bool,
-    jobs: int | None,
-    workers: str | None,
-) -> Session:
+def _real_session(given: Mapping[str, Any], search: _SearchOptions, resumed_store: SearchStore | None) -> Session:
     space, notice = read_space(given)
     if notice:
         echo(notice, err=True)
-    backend = type(space.plan.backend)
-    if dask := connect_workers(workers):
-        dask.check_backend(backend, "This search")
-    capacity = 2 * (jobs or CLUSTERS_PER_CPU * available_cpus())  # a run is checked while the next one starts
-    if not backend.runs_on_workers:  # such a backend has one set of hosts
-        if jobs != 1:
-            _reject({"jobs": jobs}, f"the {backend.name} backend, whose hosts serve one run at a time")
-        capacity = 1
-    executor = dask.real_executor() if dask else ProcessExecutor(capacity)
-    if space.plan.backend.has_fixed_addresses:  # each machine has room for one cluster
-        jobs = executor.machines
-    store = store or _create_store(space.options, search_wide, real=True)
-    explorer = Explorer(space.plan.experiment, store, keep_going=keep_going)
+    backend = space.plan.backend
+    if dask := connect_workers(search.workers):
+        dask.check_backend(type(backend), "This search")
+    if backend.runs_on_workers:
+        max_clusters = search.jobs or CLUSTERS_PER_CPU * available_cpus()
+        processes = 2 * max_clusters  # a run is checked while the next one starts
+    elif search.jobs in (None, 1):
+        processes = 1
+    else:
+        raise BadInput(
+            f"--jobs cannot be combined with the {backend.name} backend, whose hosts serve one run at a time."
+        )
+    executor = dask.real_executor() if dask else ProcessExecutor(processes)
+    # With fixed addresses, each machine has room for one cluster.
+    jobs = executor.machines if backend.has_fixed_addresses else search.jobs
+    store = resumed_store or _create_store(space.options, search, real=True)
+    explorer = Explorer(space.plan.experiment, store, keep_going=search.keep_going)
     return RealSession(space.plan.experiment, store, explorer, space, executor, jobs, is_remote=dask is not None)
 
 
-def _simulated_session(
-    given: Mapping[str, Any],
-    store: SearchStore | None,
-    search_wide: Mapping[str, Any],
-    keep_going: bool,
-    jobs: int | None,
-    workers: str | None,
-) -> Session:
-    experiment = build_experiment(DEFAULTS, STORED_DEFAULTS if store else {}, given)
+def _simulated_session(given: Mapping[str, Any], search: _SearchOptions, resumed_store: SearchStore | None) -> Session:
+    experiment = build_experiment(DEFAULTS, STORED_DEFAULTS if resumed_store else {}, given)
     if not experiment.simulated:
         raise BadInput("This search is of the simulator, so it needs --cluster sim.")
     if refused := NOT_OFFERED.intersection(given) - {"simulator-version"}:  # a resumed search has stored that option
@@ -223,18 +226,18 @@ def _simulated_session(
     plan = create_plan(experiment)
     plan.system.check(plan.system_options)
     node_loader.check(experiment)
-    dask = connect_workers(workers)
+
+    dask = connect_workers(search.workers)
     options = {"simulator-version": Experiment().simulator_version, **given}
-    store = store or _create_store(options, search_wide, varied=varied_options(experiment, given))
-    executor = dask.simulation_executor() if dask else local_executor(jobs)
-    return SimulatedSession(experiment, store, Explorer(experiment, store, keep_going=keep_going), executor)
+    store = resumed_store or _create_store(options, search, varied=varied_options(experiment, given))
+    executor = dask.simulation_executor() if dask else local_executor(search.jobs)
+    return SimulatedSession(experiment, store, Explorer(experiment, store, keep_going=search.keep_going), executor)
 
 
-def _create_store(options: Mapping[str, Any], search_wide: Mapping[str, Any], **settings: Any) -> SearchStore:
-    seed = secrets.randbelow(MAX_SEED) if search_wide["seed"] is None else search_wide["seed"]
-    name = search_wide["name"] or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
-    folder = Path(search_wide["results"] or ROOT) / name
-    options = msgspec.to_builtins(options)
-    return create_search(
-        folder, SearchSettings(options=dict(options), first_seed=seed, version=version("raftstorm"), **settings)
+def _create_store(options: Mapping[str, Any], search: _SearchOptions, **fields: Any) -> SearchStore:
+    seed = secrets.randbelow(MAX_SEED) if search.seed is None else search.seed
+    name = search.name or f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{seed}"
+    settings = SearchSettings(
+        options=msgspec.to_builtins(options), first_seed=seed, version=version("raftstorm"), **fields
     )
+    return create_search(Path(search.results or ROOT) / name, settings)

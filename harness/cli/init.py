@@ -220,31 +220,39 @@ APPLICATION_OPERATIONS: Final = 'operations = ("set_add", "set_read")\n    read_
 def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     """Write system.py, raftstorm.toml and night.toml, to test your own system. Existing files are never overwritten."""
     path = compose[0]
-    entries = services.replace(",", " ").split()  # they become the `services` option of the TOML files
     overrides = _overrides(path, compose[1:])
+    service_entries = services.replace(",", " ").split()
     client_service = client if client and _is_service(client, path, overrides) else None
-    project = read_project(path, entries, client=client_service, overrides=overrides)
+    project = read_project(path, service_entries, client=client_service, overrides=overrides)
     topology = infer_topology(project, DeclaredPorts())
-    # If clients call a server that keeps data, the system gets the template of a database instead.
-    is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
+
+    is_application = _needs_application_template(project, topology)
     if is_application and not project.selected:  # the nodes were inferred, so write them down for the user to correct
-        entries = [*_role_entries(topology), *entries]
+        service_entries = [*_role_entries(topology), *service_entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
     system = _system_file(client, ports, is_service=client_service is not None, is_application=is_application)
-    files = {"system.py": system, **_option_files(path, overrides, entries, topology)}
-    missing = [name for name in files if not Path(name).exists()]
-    if not missing:
+    files = {"system.py": system, **_option_files(path, overrides, service_entries, topology)}
+    if all(Path(name).exists() for name in files):
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
-    echo(format_topology(topology, project.others, APPLICATION_ADVICE if is_application else GUESS_ADVICE) + "\n")
+
+    advice = APPLICATION_ADVICE if is_application else GUESS_ADVICE
+    echo(format_topology(topology, project.others, advice) + "\n")
     if overrides:
         echo(f"Merged {', '.join(overrides)} into {path}.")
     if client:
         echo(f"The client is the {'service' if client_service else 'local command'} {client!r}.")
     for name, text in files.items():
-        if name in missing:
+        if Path(name).exists():
+            echo(f"Kept the existing {name}.")
+        else:
             _create(name, text)
-        echo(f"Wrote {name}." if name in missing else f"Kept the existing {name}.")
+            echo(f"Wrote {name}.")
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
+
+
+def _needs_application_template(project: Project, topology: Topology) -> bool:
+    """An application whose clients call a data store directly gets the template of a database instead."""
+    return project.application is not None and not any(project.is_store(name) for name in topology.client_nodes)
 
 
 def _system_file(client: str | None, ports: str, *, is_service: bool, is_application: bool) -> str:
@@ -265,28 +273,30 @@ def _overrides(path: str, named: tuple[str, ...]) -> list[str]:
     return [os.path.relpath(file, os.path.dirname(path) or ".") for file in named]
 
 
-def _option_files(path: str, overrides: list[str], entries: list[str], topology: Topology) -> dict[str, str]:
+def _option_files(path: str, overrides: list[str], service_entries: list[str], topology: Topology) -> dict[str, str]:
     """Returns the texts of raftstorm.toml and night.toml, by file name."""
-    options = {"compose": path, "compose-override": overrides, "services": entries, "system": "system.py"}
+    options = {"compose": path, "compose-override": overrides, "services": service_entries, "system": "system.py"}
     lines = {key: f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value}
     lines["block-outbound"] = "block-outbound = true"
     commented = [line + COMMENTS.get(key, "") for key, line in lines.items()]
+    if not service_entries:
+        commented.append(NO_SERVICES)
     partition = '"partition", ' if len(topology.names) > 1 else ""
     return {
-        "raftstorm.toml": EXPERIMENT.format(system="\n".join(commented if entries else [*commented, NO_SERVICES])),
+        "raftstorm.toml": EXPERIMENT.format(system="\n".join(commented)),
         "night.toml": NIGHT.format(system="\n".join(lines.values()), partition=partition),
     }
 
 
 def _role_entries(topology: Topology) -> list[str]:
     """Returns a `services` entry for each role, beginning with the one that clients call."""
-    entries: dict[str, str] = {}
+    service_entries: dict[str, str] = {}
     roles = [node.role for node in topology]
     for node in sorted(topology, key=lambda node: not node.clients):
         name = node.role if roles.count(node.role) > 1 else node.name
         port = next(iter(node.client_ports), None)
-        entries.setdefault(name, str(Selector(name, clients=node.clients, port=port)))
-    return list(entries.values())
+        service_entries.setdefault(name, str(Selector(name, clients=node.clients, port=port)))
+    return list(service_entries.values())
 
 
 def _is_service(client: str, compose: str, overrides: list[str]) -> bool:
@@ -312,7 +322,8 @@ def _ports_line(project: Project, topology: Topology) -> str:
         return "()  # fill in, for example (8500,)"
     # A port that is only a guess is left out, because once it is written down, no other port is tried.
     has_other_ports = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
-    if any(node.connection_guessed for node in topology) or (has_other_ports and not project.selected):
+    is_ambiguous = has_other_ports and not project.selected
+    if is_ambiguous or any(node.connection_guessed for node in topology):
         return f"()  # {ports} is tried first, and then the services' other ports"
     return str(ports)
 

@@ -58,7 +58,7 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
     if join is not None:
         folder = select_run(Path(options.get("results", DEFAULT_ROOT)), join)
         with ControlClient(folder):  # raises if the run has ended
-            _watch(folder)  # exits
+            _watch_and_exit(folder)
     if experiment and not experiment.endswith(".toml"):
         options = reopen_options(experiment, options)
     elif experiment:
@@ -76,27 +76,27 @@ def live(experiment: str | None, join: str | None, **given: Any) -> None:
         background_run.interrupt()
         raise
     with connection:  # holds off the idle timeout
-        _watch(background_run.folder, background_run)
+        _watch_and_exit(background_run.folder, background_run)
 
 
-def _watch(folder: Path, background_run: BackgroundRun | None = None) -> NoReturn:
+def _watch_and_exit(folder: Path, background_run: BackgroundRun | None = None) -> NoReturn:
     """Follows a run and exits with its exit code. `background_run` is set if this process started the run."""
-    failed_commands: list[str] = []  # `_without_screen` adds the commands that fail
-    end_event = (
-        _on_screen(folder, background_run)
-        if _has_terminal()
-        else _without_screen(folder, background_run, failed_commands)
-    )
+    failed_commands: list[str] = []
+    if _has_terminal():
+        end_event = _show_screen(folder, background_run)
+    else:
+        end_event, failed_commands = _run_script(folder, background_run)
     if end_event is not None:
         echo(end_event.get("summary") or end_event["text"])
         if failed_commands and end_event["verdict"] != Verdict.INVALID:
             commands = plural(len(failed_commands), "command")
             raise BadInput(f"The run did not follow its script: {commands} failed. {failed_commands[0]}")
         raise click.exceptions.Exit(EXIT_CODES[Verdict(end_event["verdict"])])
-    # A negative code means that a signal killed the run.
-    if background_run is not None and (code := background_run.wait()) >= 0:
-        echo(background_run.error(), err=True)
-        raise click.exceptions.Exit(code)
+    if background_run is not None:
+        exit_code = background_run.wait()
+        if exit_code >= 0:  # otherwise a signal killed the run
+            echo(background_run.error(), err=True)
+            raise click.exceptions.Exit(exit_code)
     raise CannotRun(
         f"{folder.name} ended without a verdict. Check its stored history with raftstorm check {folder.name}, "
         "and remove its leftovers with raftstorm clean."
@@ -107,22 +107,19 @@ def _has_terminal() -> bool:
     return sys.stdin.isatty() and sys.stdout.isatty() and os.environ.get("TERM") != "dumb"
 
 
-def _without_screen(
-    folder: Path, background_run: BackgroundRun | None, failed_commands: list[str]
-) -> Mapping[str, Any] | None:
-    """Executes the commands on standard input. Returns the run's last event, or None if no verdict came.
-
-    The commands that fail are added to `failed_commands`, except in a simulation that this process has started."""
+def _run_script(folder: Path, background_run: BackgroundRun | None) -> tuple[Mapping[str, Any] | None, list[str]]:
+    """Executes the commands on standard input. Returns the run's end event, if one came, and the failed commands."""
+    failed_commands: list[str] = []
     with ControlClient(folder) as client:
-        if background_run is None:
-            return LiveScript(client, failed_commands).execute(sys.stdin, stop_at_end=False)
-        signal.signal(signal.SIGINT, lambda number, frame: background_run.interrupt())
-        if background_run.is_virtual:
-            return SimulatorScript(client, []).execute(sys.stdin)
-        return LiveScript(client, failed_commands).execute(sys.stdin)
+        if background_run is not None:
+            signal.signal(signal.SIGINT, lambda number, frame: background_run.interrupt())
+            if background_run.is_virtual:  # in a simulation, failed commands do not affect the exit code
+                return SimulatorScript(client, []).execute(sys.stdin), []
+        end_event = LiveScript(client, failed_commands).execute(sys.stdin, stop_at_end=background_run is not None)
+    return end_event, failed_commands
 
 
-def _on_screen(folder: Path, background_run: BackgroundRun | None) -> Mapping[str, Any] | None:
+def _show_screen(folder: Path, background_run: BackgroundRun | None) -> Mapping[str, Any] | None:
     """Shows the live screen. Returns the run's last event, or None if the connection was lost before it.
 
     If the user detaches, this process exits and the run continues."""

@@ -97,24 +97,38 @@ def nightly(
     Exit codes: 0 passed, 1 unexpected failure, 2 inconclusive (a cell was not checked, or its expected failure or the
     canary was not found), 3 could not run, 130 interrupted before anything failed.
     """
-    part = parse_shard(shard)
+    selected_shard = parse_shard(shard)
     require_positive(jobs=jobs)
     if jobs and workers:
         raise BadInput("--jobs cannot be combined with --workers, whose threads are the limit.")
     if merge is not None:
-        if resume or cells or budget or jobs or workers or seed is not None or part != Shard():
+        if any([resume, cells, budget, jobs, workers, seed is not None, selected_shard != Shard()]):
             raise BadInput("--merge runs nothing, so it can only be combined with --results and --json.")
-        _report(*_merge(results, night, merge), interrupted=False, as_json=as_json)  # exits
-    if part.of > 1 and seed is None and not resume:
-        echo("warning: without a common --seed, the shards of this night cannot be merged", err=True)
+        _merge_and_exit(results, night, merge, as_json=as_json)
     if resume:
         _check_resume_options(seed, cells)
+    elif selected_shard.of > 1 and seed is None:
+        echo("warning: without a common --seed, the shards of this night cannot be merged", err=True)
     budget_s = _parse_budget(budget)
     cluster = connect_workers(workers)
     if resume:
-        store, config = _resume(results, night, part, cluster)
+        store, config = _resume(results, night, selected_shard, cluster)
     else:
-        store, config = _start(results, night, part, cells=cells, budget_s=budget_s, seed=seed, cluster=cluster)
+        store, config = _start(
+            results, night, selected_shard, cells=cells, budget_s=budget_s, seed=seed, cluster=cluster
+        )
+    _run_and_exit(store, config, budget_s, cluster, jobs, as_json=as_json)
+
+
+def _run_and_exit(
+    store: NightlyStore,
+    config: NightlyConfig,
+    budget_s: float | None,
+    cluster: DaskCluster | None,
+    jobs: int | None,
+    *,
+    as_json: bool,
+) -> NoReturn:
     settings = config.settings
     planned = plan_runs(config.cells, store.manifest.seed, store.manifest.shard, store.runs)
     try:
@@ -129,18 +143,19 @@ def nightly(
         expectations={run.cell: run.expectation.pattern for run in planned if run.expectation is not None},
         skipped=config.skipped,
     )
-    _report(store, config, result, planned, interrupted=interrupted, as_json=as_json)
+    _report_and_exit(store, config, result, planned, interrupted=interrupted, as_json=as_json)
 
 
-def _merge(results: Path, path: str, directory: Path) -> tuple[NightlyStore, NightlyConfig, NightlyResult]:
-    config, shards = read_settings(path), find_shards(directory, path)
-    seed, names = next(iter(shards.values())).seed, tuple(folder.name for folder in shards)
-    opened = create_store(results, path, config.text, seed, Shard(), merged=names)
-    store = click.get_current_context().with_resource(opened)
-    return store, config, merge_shards(store, shards)
+def _merge_and_exit(results: Path, path: str, directory: Path, *, as_json: bool) -> NoReturn:
+    config = read_settings(path)
+    shards = find_shards(directory, path)
+    common_seed = next(iter(shards.values())).seed
+    names = tuple(folder.name for folder in shards)
+    with create_store(results, path, config.text, common_seed, Shard(), merged=names) as store:
+        _report_and_exit(store, config, merge_shards(store, shards), interrupted=False, as_json=as_json)
 
 
-def _report(
+def _report_and_exit(
     store: NightlyStore,
     config: NightlyConfig,
     result: NightlyResult,
@@ -149,17 +164,17 @@ def _report(
     interrupted: bool,
     as_json: bool,
 ) -> NoReturn:
-    """Writes the outputs, prints the summary, runs the notification command, and exits with the night's code."""
-    settings, summary = config.settings, _finish(store, config, result, planned)
+    settings = config.settings
+    summary = _clean_up_and_write_outputs(store, config, result, planned)
     echo(summary, err=as_json)
     verdict = nightly_verdict(result, settings.expected)
     if as_json:
         echo_json({"verdict": verdict.value, **_json(store, result, planned), "interrupted": interrupted})
     if settings.notify is not None and (warning := notify(settings.notify, summary)):
         echo(warning, err=True)
-    raise click.exceptions.Exit(
-        EXIT_INTERRUPTED if interrupted and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
-    )
+    if interrupted and verdict is not Verdict.INVALID:
+        raise click.exceptions.Exit(EXIT_INTERRUPTED)
+    raise click.exceptions.Exit(EXIT_CODES[verdict])
 
 
 def notify(command: str, summary: str) -> str | None:
@@ -233,8 +248,10 @@ def _parse_budget(budget: str | None) -> float | None:
         raise BadInput(f"--budget: {error}.") from error
 
 
-def _finish(store: NightlyStore, config: NightlyConfig, result: NightlyResult, planned: Sequence[PlannedRun]) -> str:
-    """Cleans up and writes the outputs. Returns the summary, even if the outputs cannot be written."""
+def _clean_up_and_write_outputs(
+    store: NightlyStore, config: NightlyConfig, result: NightlyResult, planned: Sequence[PlannedRun]
+) -> str:
+    """Returns the summary, even if the outputs cannot be written."""
     folders = result_folders(store.folder.parent, store.manifest.file)
     remove_unfinished(store.folder, store.entries)
     remove_older_records(store.folder)

@@ -43,6 +43,23 @@ from raftstorm.results.storage.replay_command import explicit_options, replay_co
 from raftstorm.results.storage.untrusted_values import plain
 
 
+class _Interruption(msgspec.Struct):
+    """How far a session had got towards its limits when the user stopped it."""
+
+    seconds: float
+    of_seconds: float | None
+    runs: int
+    of_runs: int | None
+
+    def __str__(self) -> str:
+        parts = []
+        if self.of_seconds is not None:
+            parts.append(f"{self.seconds:.0f} of {self.of_seconds:g} seconds")
+        if self.of_runs is not None:
+            parts.append(f"{self.runs} of {self.of_runs:g} runs")
+        return " and ".join(parts)
+
+
 @dataclass
 class Session(ABC):
     """One invocation of `raftstorm explore`.
@@ -53,8 +70,7 @@ class Session(ABC):
     store: SearchStore
     explorer: Explorer
     seconds: float = field(default=0.0, init=False)
-    interrupted: dict[str, float | None] | None = field(default=None, init=False)
-    """How far the session got, if the user stopped it early."""
+    interrupted: _Interruption | None = field(default=None, init=False)
 
     @property
     def verdict(self) -> Verdict:
@@ -64,11 +80,11 @@ class Session(ABC):
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None: ...
 
     @abstractmethod
-    def _reached(self) -> list[str]:
+    def _coverage_phrases(self) -> list[str]:
         """Returns phrases that say how much the search has covered."""
 
     @abstractmethod
-    def _failure_summary(self, entries: Sequence[BugEntry]) -> Iterator[str]: ...
+    def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]: ...
 
     @abstractmethod
     def _to_shrink(self) -> Path | None:
@@ -89,24 +105,21 @@ class Session(ABC):
             self.seconds = round(progress.now_s(), 3)
             reached_a_limit = progress.time_left_s() <= 0 or explorer.session_runs == max_runs
             if progress.interrupted() and not reached_a_limit:
-                self.interrupted = {
-                    "seconds": self.seconds,
-                    "of_seconds": budget_s,
-                    "runs": explorer.session_runs,
-                    "of_runs": max_runs,
-                }
+                self.interrupted = _Interruption(self.seconds, budget_s, explorer.session_runs, max_runs)
 
-    def _first_stored(self, outcomes: Iterable[Outcome]) -> Path | None:
+    def _first_stored_run(self, outcomes: Iterable[Outcome]) -> Path | None:
         paths = (self.store.kept_run(self.store.run_name(each)) for each in outcomes)
         return next(filter(None, paths), None)
 
     def _conclusive_runs(self) -> str:
         return plural(self.explorer.totals.runs - self.explorer.totals.unknown, "conclusive run")
 
-    def _statistics(self) -> list[str]:
+    def _run_counts(self) -> str:
         totals = self.explorer.totals
-        runs = f"{plural(totals.runs, 'run')} ({len(totals.failures)} invalid, {totals.unknown} unknown)"
-        return [runs, *self._reached()]
+        return f"{plural(totals.runs, 'run')} ({len(totals.failures)} invalid, {totals.unknown} unknown)"
+
+    def _statistics(self) -> list[str]:
+        return [self._run_counts(), *self._coverage_phrases()]
 
     def summary(self) -> Iterator[str]:
         yield from self._verdict_summary()
@@ -116,12 +129,10 @@ class Session(ABC):
         if self.explorer.journal_error:
             yield f"stopped early: {self.explorer.journal_error}"
         if self.interrupted:
-            parts = []
-            for unit in ("seconds", "runs"):
-                done, limit = self.interrupted[unit], self.interrupted[f"of_{unit}"]
-                if limit is not None:
-                    parts.append(f"{done:.0f} of {limit:g} {unit}")
-            yield f"interrupted: {' and '.join(parts)}"
+            yield f"interrupted: {self.interrupted}"
+        yield from self._next_commands()
+
+    def _next_commands(self) -> Iterator[str]:
         flags = self._repeated_flags()
         if run := self._to_shrink():
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(run), *flags])}"
@@ -139,9 +150,9 @@ class Session(ABC):
             failures = "unexpected failures" if totals.expected else "failures"
             yield f"{verdict}: no {failures} in {self._conclusive_runs()}"
         else:
-            entries = self._entries()
-            yield f"INVALID: {plural(len(entries), 'failure')}"
-            yield from self._failure_summary(entries)
+            bugs = self._save_and_list_bugs()
+            yield f"INVALID: {plural(len(bugs), 'failure')}"
+            yield from self._failure_summary(bugs)
             if totals.errors:
                 yield f"warning: {totals.inconclusive_reason}"
         if totals.unknown:
@@ -152,7 +163,7 @@ class Session(ABC):
         options = explicit_options(self.store.settings.options)
         return [word for name, value in options.items() for word in (f"--{name}", value)]
 
-    def _entries(self) -> list[BugEntry]:
+    def _save_and_list_bugs(self) -> list[BugEntry]:
         totals = self.explorer.totals
         return bug_entries(self.store, totals.failures, totals.runs, save=True)
 
@@ -160,11 +171,11 @@ class Session(ABC):
         """Adds the path of an inconclusive run to `text`. Only a search of real nodes stores such runs."""
         return text
 
-    def _expected(self) -> Iterator[ExpectedCount]:
+    def _expected_counts(self) -> Iterator[ExpectedCount]:
         return count_expected(self.experiment.expected, self.explorer.totals.expected, self.experiment.system)
 
     def _expected_summary(self) -> Iterator[str]:
-        for count in self._expected():
+        for count in self._expected_counts():
             if not count.outcomes:
                 yield f"expected {count.pattern!r}: matched nothing"
                 continue
@@ -183,16 +194,16 @@ class Session(ABC):
             "runs": totals.runs,
             "unknown": totals.unknown,
             "seconds": self.seconds,
-            "interrupted": self.interrupted,
+            "interrupted": msgspec.to_builtins(self.interrupted),
             "faults": dict(sorted(totals.faults.items())),
-            "bugs": [entry.to_json(self.store) for entry in self._entries()],
+            "bugs": [bug.to_json(self.store) for bug in self._save_and_list_bugs()],
             "findings": [self._failure_json(outcome) for outcome in totals.failures],
-            "expected": [self._expected_json(count) for count in self._expected()],
+            "expected": [self._expected_json(count) for count in self._expected_counts()],
             "troubles": [{"seed": outcome.seed, "trouble": outcome.error} for outcome in totals.errors],
         }
 
     def _failure_json(self, outcome: Outcome) -> dict[str, Any]:
-        path = self._first_stored([outcome])
+        path = self._first_stored_run([outcome])
         return {
             "seed": outcome.seed,
             "fork": outcome.fork,
@@ -203,7 +214,7 @@ class Session(ABC):
         }
 
     def _expected_json(self, count: ExpectedCount) -> dict[str, Any]:
-        path = self._first_stored(count.outcomes)
+        path = self._first_stored_run(count.outcomes)
         return {
             "pattern": count.pattern,
             "runs": len(count.outcomes),
@@ -229,15 +240,15 @@ class SimulatedSession(Session):
             for trial, outcome in explorer.explore(trial_runner(self.executor), progress, max_runs):
                 self._store_failure(trial, outcome, progress)
 
-    def _failure_summary(self, entries: Sequence[BugEntry]) -> Iterator[str]:
-        for entry in entries:
-            first = next(each for each in self.explorer.totals.failures if each.seed == entry.seeds[0])
-            yield f"  {entry.group.title}, in {len(entry.seeds)} of {self._conclusive_runs()}: {entry.group.brief}"
-            yield f"    {entry.command(self.store) or self._run_command(first)}"
+    def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
+        for bug in bugs:
+            first = next(each for each in self.explorer.totals.failures if each.seed == bug.seeds[0])
+            yield f"  {bug.group.title}, in {len(bug.seeds)} of {self._conclusive_runs()}: {bug.group.brief}"
+            yield f"    {bug.command(self.store) or self._run_command(first)}"
 
     def _to_shrink(self) -> Path | None:
         # A failing run without faults may have had no operations either, and `shrink` refuses such a run.
-        return self._first_stored(outcome for outcome in self.explorer.totals.failures if outcome.faults)
+        return self._first_stored_run(outcome for outcome in self.explorer.totals.failures if outcome.faults)
 
     def _store_failure(self, trial: Trial, outcome: Outcome, progress: BatchProgress) -> None:
         progress.echo(f"seed {outcome.seed} failed: {'; '.join(group.title for group in outcome.groups)}")
@@ -251,7 +262,7 @@ class SimulatedSession(Session):
         except StoreError as error:
             progress.echo(f"  not stored: {error}")
 
-    def _reached(self) -> list[str]:
+    def _coverage_phrases(self) -> list[str]:
         totals = self.explorer.totals
         kinds = ", ".join(f"{kind} {count}" for kind, count in sorted(totals.faults.items()))
         return [
@@ -294,33 +305,35 @@ class RealSession(Session):
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
         progress.line_every_s *= 3  # each run prints its own lines
         with open_trials(self.store, progress, self.executor, self.jobs, is_remote=self.is_remote) as trials:
-            progress.status = lambda: [*trials.status(), self._statistics()[0]]
-            self._search(trials, progress, max_runs)
+            progress.status = lambda: [*trials.status(), self._run_counts()]
+            create_strategy = self._strategy_factory(trials, progress)
+            try:
+                for _, outcome in self.explorer.explore(trials, progress, max_runs, create_strategy):
+                    titles = "; ".join(group.title for group in outcome.groups)
+                    progress.echo(f"  {titles}: {self.store.run_path(outcome)}")
+                    if self.explorer.has_its_result:
+                        trials.stop()
+            except (CannotRun, StoreError) as error:
+                if not self.explorer.totals.runs:
+                    raise
+                self.explorer.journal_error = str(error)  # the command prints the results so far, and then this error
         self.tested = trials.tested
 
-    def _search(self, trials: RealTrials, progress: BatchProgress, max_runs: int | None) -> None:
+    def _strategy_factory(self, trials: RealTrials, progress: BatchProgress) -> partial[RealStrategy]:
+        """The strategy chooses the runs. With --keep-going, its reducer shrinks each new bug to a schedule."""
         reductions = [*self.store.reductions.read()]
         reducer = Reducer(self.space, self.store, trials, progress, reductions) if self.explorer.keep_going else None
-        strategy = partial(
+        return partial(
             RealStrategy, self.space, time_left_s=progress.time_left_s, reductions=reductions, reducer=reducer
         )
-        try:
-            for _, outcome in self.explorer.explore(trials, progress, max_runs, strategy):
-                progress.echo(f"  {'; '.join(group.title for group in outcome.groups)}: {self.store.run_path(outcome)}")
-                if self.explorer.has_its_result:
-                    trials.stop()
-        except (CannotRun, StoreError) as error:
-            if not self.explorer.totals.runs:  # once there are results, they are reported before the error
-                raise
-            self.explorer.journal_error = str(error)
 
-    def _reached(self) -> list[str]:
+    def _coverage_phrases(self) -> list[str]:
         return add_up(self.explorer.totals.real).facts()
 
-    def _failure_summary(self, entries: Sequence[BugEntry]) -> Iterator[str]:
-        for entry in entries:
-            yield from entry.lines(self.store)
-        yield from (f"to pass over {entry.number}: {entry.expected_flags}" for entry in entries)
+    def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
+        for bug in bugs:
+            yield from bug.lines(self.store)
+        yield from (f"to pass over {bug.number}: {bug.expected_flags}" for bug in bugs)
 
     def _hints(self) -> Iterator[str]:
         if avoided := avoided_in(self.explorer.totals.real):
@@ -335,11 +348,11 @@ class RealSession(Session):
             yield f"warning: {texts[0]}{more}"
 
     def _with_example_of_unknown(self, text: str) -> str:
-        path = self._first_stored(self.explorer.totals.undecided)
+        path = self._first_stored_run(self.explorer.totals.undecided)
         return f"{text}; see {path}" if path else text
 
     def _expected_summary(self) -> Iterator[str]:
-        counts = [*self._expected()]
+        counts = [*self._expected_counts()]
         for count in counts:
             runs = count.by_circumstance()
             if runs:
@@ -353,7 +366,7 @@ class RealSession(Session):
     def _describe_runs(self, circumstance: str, outcomes: Sequence[Outcome]) -> str:
         """Returns words such as "after a failover in 3 runs (PATH)"."""
         when = f"{describe(circumstance)} " if circumstance else ""
-        path = self._first_stored(outcomes)
+        path = self._first_stored_run(outcomes)
         where = f" ({path})" if path else ""
         return f"{when}in {plural(len(outcomes), 'run')}{where}"
 
@@ -368,17 +381,17 @@ class RealSession(Session):
         """Returns a run of the worst bug that has no schedule.
 
         The bug must be that run's first failure, because `shrink` preserves only the first."""
-        for entry in self._entries():
-            if entry.schedule:
+        for bug in self._save_and_list_bugs():
+            if bug.schedule:
                 continue
-            runs = [each for each in self.explorer.totals.failures if each.seed in entry.seeds]
-            with_bug_first = [run for run in runs if run.groups[0].includes(entry.group.primary)]
-            if path := self._first_stored(with_bug_first):
+            runs = [each for each in self.explorer.totals.failures if each.seed in bug.seeds]
+            with_bug_first = [run for run in runs if run.groups[0].includes(bug.group.primary)]
+            if path := self._first_stored_run(with_bug_first):
                 return path
         return None
 
     def _run_command(self, outcome: Outcome) -> str | None:
-        return replay_command(path) if (path := self._first_stored([outcome])) else None
+        return replay_command(path) if (path := self._first_stored_run([outcome])) else None
 
     def to_json(self) -> dict[str, Any]:
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))

@@ -81,37 +81,8 @@ class Group(NamedTuple):
     """A group of failures that are symptoms of the same bug."""
 
     clearest: Occurrences
-    """The symptom that represents the group, as chosen by `_group`."""
+    """The most frequent symptom, which represents the group."""
     others: list[Occurrences]
-
-
-def failure_list(request: Request) -> Response:
-    store: RunStore = request.app.state.store
-    with store.index() as index:
-        in_runs, failed_runs = index.failures(), index.runs(Filters(verdict=Verdict.INVALID))
-    nightly = store.nightly_results()
-    run_bugs = merge_groups(
-        [
-            *(group for run in failed_runs for group in restore_groups(run.failures)),
-            *(group for result in nightly for run in result.runs for group in run.groups),
-        ]
-    )
-    groups = _group(_merge(in_runs, failure_histories(nightly)), run_bugs)
-    searched = _searched_bugs(store)
-    not_searched = []
-    for group in groups:  # a bug that a search has listed gets no second row for the runs and nights that showed it
-        if bug := next((each for each in searched if each.is_same(group.clearest.failure)), None):
-            bug.elsewhere.append(group.clearest)
-        else:
-            not_searched.append(group)
-    return render(
-        request,
-        "failures.html.j2",
-        searched=searched,
-        groups=not_searched,
-        system_names=_system_names(store, nightly),
-        failure_title=failure_title,
-    )
 
 
 @dataclass
@@ -133,6 +104,67 @@ class SearchedBug:
         return failure.group_key == msgspec.structs.replace(self.entry.group.primary, system=self.system).group_key
 
 
+def failure_list(request: Request) -> Response:
+    """Lists each bug once: in the row of the searches that found it, or else as a group of symptoms."""
+    store: RunStore = request.app.state.store
+    nightly = store.nightly_results()
+    searched_bugs = _searched_bugs(store)
+    other_groups = []
+    for group in _groups_in_runs_and_nights(store, nightly):
+        same_bugs = [bug for bug in searched_bugs if bug.is_same(group.clearest.failure)]
+        if same_bugs:
+            same_bugs[0].elsewhere.append(group.clearest)
+        else:
+            other_groups.append(group)
+    return render(
+        request,
+        "failures.html.j2",
+        searched=searched_bugs,
+        groups=other_groups,
+        system_names=_system_names(store, nightly),
+        failure_title=failure_title,
+    )
+
+
+def _groups_in_runs_and_nights(store: RunStore, nightly: Sequence[NightlyResult]) -> list[Group]:
+    with store.index() as index:
+        in_runs = index.failures()
+        failed_runs = index.runs(Filters(verdict=Verdict.INVALID))
+    bugs = [bug for run in failed_runs for bug in restore_groups(run.failures)]
+    for result in nightly:
+        bugs += [bug for run in result.runs for bug in run.groups]
+    return _group_by_bug(_merge(in_runs, failure_histories(nightly)), merge_groups(bugs))
+
+
+def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory]) -> list[Occurrences]:
+    """Merges the occurrences from individual and nightly runs, most recent first."""
+    runs = {one.failure: one for one in in_runs}
+    nights = {one.failure: one for one in in_nights}
+    both = [Occurrences(failure, runs.get(failure), nights.get(failure)) for failure in runs | nights]
+    return sorted(both, key=lambda one: one.last_seen, reverse=True)
+
+
+def _group_by_bug(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup]) -> list[Group]:
+    """A bug's primary symptom stays with that bug. Any other symptom joins the first bug that has it."""
+    primaries = {bug.primary for bug in bugs}
+    bug_key_of = {primary: primary.group_key for primary in primaries}
+    for bug in bugs:
+        for failure in bug.symptoms:
+            bug_key_of.setdefault(failure, bug.primary.group_key)
+    symptoms_by_bug: dict[tuple[str, ...], list[Occurrences]] = {}
+    for symptom in symptoms:
+        bug_key = bug_key_of.get(symptom.failure, symptom.failure.group_key)
+        symptoms_by_bug.setdefault(bug_key, []).append(symptom)
+
+    def clarity(symptom: Occurrences) -> tuple[int, bool, bool]:
+        is_seen_by_clients = bool(symptom.failure.workload)
+        is_primary = symptom.failure in primaries
+        return symptom.times, is_seen_by_clients, is_primary
+
+    ranked = [sorted(members, key=clarity, reverse=True) for members in symptoms_by_bug.values()]
+    return [Group(clearest=members[0], others=members[1:]) for members in ranked]
+
+
 def _searched_bugs(store: RunStore) -> list[SearchedBug]:
     """Returns the bugs of the latest searches. Those with the same system and `group_key` share a row."""
     bugs: dict[tuple[str, ...], SearchedBug] = {}
@@ -148,26 +180,28 @@ def _searched_bugs(store: RunStore) -> list[SearchedBug]:
 
 def failure_page(request: Request) -> Response:
     store: RunStore = request.app.state.store
-    query = request.query_params
-    fields: dict[str, Any] = {name: query.get(name, "") for name in Failure.__struct_fields__}
-    failure = Failure(**fields | {"cannot_restart": fields["cannot_restart"] == "True"})
+    fields: dict[str, Any] = {name: request.query_params.get(name, "") for name in Failure.__struct_fields__}
+    fields["cannot_restart"] = fields["cannot_restart"] == "True"
+    failure = Failure(**fields)
+
     filters = Filters(system=failure.system, rule=failure.rule or failure.kind)
     with store.index() as index:
-        in_runs = [one for one in index.failures(Filters(system=failure.system)) if one.failure == failure]
-        names = {name for one in in_runs for name in one.runs[-MAX_RUNS:]}
-        found = [run for run in index.runs(filters) if run.name in names][::-1]
+        in_runs = [stats for stats in index.failures(Filters(system=failure.system)) if stats.failure == failure]
+        run_names = {name for stats in in_runs for name in stats.runs[-MAX_RUNS:]}
+        newest_runs = [run for run in reversed(index.runs(filters)) if run.name in run_names]
     nightly = store.nightly_results()
-    seen = _merge(in_runs, [one for one in failure_histories(nightly) if one.failure == failure])
-    if not seen:
+    in_nights = [history for history in failure_histories(nightly) if history.failure == failure]
+    occurrences = _merge(in_runs, in_nights)
+    if not occurrences:
         raise NotFound("No run has shown this failure.")
     return render(
         request,
         "failure.html.j2",
-        seen=seen[0],
+        seen=occurrences[0],
         latest=_latest_occurrence(failure, nightly),
         text=text_summary,
         system_names=_system_names(store, nightly),
-        rows=rows(store, found, filters),
+        rows=rows(store, newest_runs, filters),
         # The run list's template needs these for searching and paging, which this page does not have.
         words=[],
         first=False,
@@ -189,36 +223,6 @@ def _system_names(store: RunStore, nightly: Sequence[NightlyResult]) -> dict[str
     tested = [(run.tested.system, run.tested.name) for result in nightly for run in result.runs]
     with store.index() as index:
         return display_names([*index.system_names(), *tested])
-
-
-def _group(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup]) -> list[Group]:
-    """Groups failures by bug, with the most frequent symptom first.
-
-    Ties go to symptoms that clients can see, then to the bug's clearest symptom."""
-    primaries = {bug.primary for bug in bugs}
-    # A primary failure heads its own group. Any other joins the first bug that has it as a symptom.
-    keys = {primary: primary.group_key for primary in primaries}
-    for bug in bugs:
-        for symptom in bug.symptoms:
-            keys.setdefault(symptom, bug.primary.group_key)
-    groups: dict[tuple[str, ...], list[Occurrences]] = {}
-    for one in symptoms:
-        groups.setdefault(keys.get(one.failure, one.failure.group_key), []).append(one)
-
-    def clarity(one: Occurrences) -> tuple[int, bool, bool]:
-        is_seen_by_clients = bool(one.failure.workload)
-        return one.times, is_seen_by_clients, one.failure in primaries
-
-    ranked = [sorted(members, key=clarity, reverse=True) for members in groups.values()]
-    return [Group(clearest, others) for clearest, *others in ranked]
-
-
-def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory]) -> list[Occurrences]:
-    """Merges the occurrences from individual and nightly runs, most recent first."""
-    runs = {one.failure: one for one in in_runs}
-    nights = {one.failure: one for one in in_nights}
-    both = [Occurrences(failure, runs.get(failure), nights.get(failure)) for failure in runs | nights]
-    return sorted(both, key=lambda one: one.last_seen, reverse=True)
 
 
 # The pages for nightly results: a grid of cells by date, and each result's summary and runs.
