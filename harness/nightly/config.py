@@ -109,8 +109,12 @@ class CellSettings(msgspec.Struct, kw_only=True, frozen=True):
             durations.parse_duration(self.explore)
         if self.tolerated and self.expected is None:
             raise ValueError("'tolerated' lists the side effects of a failure, so the cell needs 'expected' too")
-        if any(not pattern.strip() for pattern in (self.expected, *self.tolerated) if pattern is not None):
+        if not all(pattern.strip() for pattern in self.patterns):
             raise ValueError("a pattern in 'expected' or 'tolerated' must not be empty")
+
+    @property
+    def patterns(self) -> list[str]:
+        return [] if self.expected is None else [self.expected, *self.tolerated]
 
     @property
     def expectation(self) -> Expectation | None:
@@ -119,6 +123,7 @@ class CellSettings(msgspec.Struct, kw_only=True, frozen=True):
 
 SETTINGS: Final = Settings.__struct_encode_fields__
 CELL_SETTINGS: Final = CellSettings.__struct_encode_fields__
+_OPTION_NAMES: Final = [option.name for option in OPTIONS.values()]
 
 
 @dataclass(frozen=True)
@@ -146,6 +151,7 @@ def read_config(
     tables = file.tables("cell")
     if not tables:
         raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
+
     cells = _read_canary(file, folder)
     table_names: list[str] = []
     skipped: dict[str, str] = {}
@@ -154,28 +160,36 @@ def read_config(
         with _errors_at(file, "[[cell]]", number):
             name, options, cell_settings = _read_table(table, {CANARY, *table_names})
             table_names.append(name)
-            may_be_selected = any(name.startswith(prefix) or prefix.startswith(f"{name}/") for prefix in prefixes)
-            if prefixes and not may_be_selected:
+            if prefixes and not _may_have_selected_cells(name, prefixes):
                 continue
             if reason := requirements.unmet(cell_settings.requires):
                 skipped[name] = reason
             else:
                 cells += _expand(name, options, cell_settings, folder, settings)
+
     cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
-        selected = {name for prefix in prefixes for name in _select(file, prefix, cells, table_names, skipped)}
+        selected = {
+            name for prefix in prefixes for name in _names_selected_by(file, prefix, cells, table_names, skipped)
+        }
         cells = [cell for cell in cells if cell.canary or cell.name in selected]
     with _errors_at(file):
         check_budget(cells, settings.budget_s)
     return NightlyConfig(path, file.text, settings, tuple(cells), skipped)
 
 
-def _select(
+def _may_have_selected_cells(table_name: str, prefixes: Sequence[str]) -> bool:
+    return any(table_name.startswith(prefix) or prefix.startswith(f"{table_name}/") for prefix in prefixes)
+
+
+def _names_selected_by(
     file: TomlFile, prefix: str, cells: Sequence[Cell], tables: Sequence[str], skipped: Mapping[str, str]
 ) -> list[str]:
     """Returns the cells that `--cell` means. The full name kv/kill does not also select kv/kill+pause."""
     names = [*(cell.name for cell in cells), *skipped]
-    if "/" in prefix and (prefix in names or prefix.partition("/")[0] in skipped):
+    table_name, slash, _ = prefix.partition("/")
+    may_be_full_name = prefix in names or table_name in skipped  # the cells of a skipped table are unknown
+    if slash and may_be_full_name:
         return [prefix]
     if matches := [name for name in names if name.startswith(prefix)]:
         return matches
@@ -209,22 +223,20 @@ def _read_settings(file: TomlFile) -> Settings:
         return msgspec.convert(given, Settings)
 
 
-def _cell_options(
-    table: Mapping[str, Any], what: str, left_out: str = "", others: Sequence[str] = ()
-) -> dict[str, Any]:
-    """Returns a table's options by key. The matrix options stay as they are, since their lists mean alternatives.
+def _check_keys(table: Mapping[str, Any], allowed: Sequence[str], what: str) -> None:
+    documented_names = [OPTIONS[key].name if key in OPTIONS else key for key in table]
+    check_names(dict.fromkeys(documented_names), allowed, what)
 
-    `what` names the table in errors. It may not have the option `left_out`, but may have the keys in `others`."""
-    names = [option.name for option in OPTIONS.values() if option.name != left_out] + [*others]
-    given_names = [OPTIONS[name].name if name in OPTIONS else name for name in table]  # a stored key becomes its flag
-    check_names(dict.fromkeys(given_names), names, what)
-    table = {name: value for name, value in table.items() if name not in others}
-    return normalize(table) | {name: table[name] for name in (*MATRIX_OPTIONS, PARAM) if name in table}
+
+def _normalize_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    """The matrix options stay as they are, since their lists mean alternatives."""
+    return normalize(options) | {key: options[key] for key in (*MATRIX_OPTIONS, PARAM) if key in options}
 
 
 def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, dict[str, Any], CellSettings]:
     """Returns a table's name, its run options and its own settings, without loading anything that they name."""
-    options = _cell_options(table, "a cell", others=CELL_SETTINGS)
+    _check_keys(table, [*_OPTION_NAMES, *CELL_SETTINGS], "a cell")
+    options = _normalize_options({key: value for key, value in table.items() if key not in CELL_SETTINGS})
     name = options.pop("name", None)
     if name is None:
         raise BadInput("a cell needs a 'name', which identifies it across nightly runs")
@@ -235,30 +247,35 @@ def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, di
     return name, options, msgspec.convert(table, CellSettings)
 
 
-def _expand(name: str, options: Mapping[str, Any], table: CellSettings, folder: Path, settings: Settings) -> list[Cell]:
-    """Returns the cells of one table, which has these run `options`. `settings` are the top-level keys."""
-    patterns = [*filter(None, (table.expected, *table.tolerated))]
+def _expand(
+    name: str, options: Mapping[str, Any], table: CellSettings, folder: Path, top_level: Settings
+) -> list[Cell]:
+    """Returns the cells of one table, which has these run `options`."""
     if table.experiment is not None:
         options = _inherit(load_file(str(folder.absolute() / table.experiment)), options)
-    options = {**options, "expected": [*patterns, *settings.expected]}
+    options = {**options, "expected": [*table.patterns, *top_level.expected]}
     build = locate_build(table.build, options, folder) if table.build else None
-    # An executable that is still to be built would fail validation, so it is put back afterwards.
-    server = options.pop("server", None) if build else None
+
+    unbuilt_server = options.pop("server", None) if build else None  # it would fail validation, so it is added later
     if table.explore is None:
-        cells = [*expand_cells(name, options, folder, settings.seeds)]
+        cells = [*expand_cells(name, options, folder, top_level.seeds)]
     else:
         cells = [search_cell(name, options, folder, durations.parse_duration(table.explore))]
-    restored_server = {} if server is None else {"server": str(folder / str(server))}
-    cells = [replace(cell, experiment=replace_fields(cell.experiment, **restored_server)) for cell in cells]
-    cells = [replace(cell, expectation=table.expectation, build=build) for cell in cells]
-    # Earlier releases accepted any name in the top-level `expected`, so a misspelt one only gets a hint in the summary.
-    # Of those patterns, only the ones with "containing" are checked here.
-    patterns += [pattern for pattern in settings.expected if split_pattern(pattern)[1] is not None]
+    if unbuilt_server is not None:
+        server = str(folder / str(unbuilt_server))
+        cells = [replace(cell, experiment=replace_fields(cell.experiment, server=server)) for cell in cells]
+
     if cells[0].experiment.simulated:
-        for pattern in patterns:
-            if error := misspelling(pattern):
-                raise BadInput(error)
-    return cells
+        _check_spelling(table, top_level)
+    return [replace(cell, expectation=table.expectation, build=build) for cell in cells]
+
+
+def _check_spelling(table: CellSettings, top_level: Settings) -> None:
+    # Earlier releases accepted any name in the top-level `expected`, so only its "containing" patterns are checked.
+    containing = [pattern for pattern in top_level.expected if split_pattern(pattern)[1] is not None]
+    for pattern in table.patterns + containing:
+        if error := misspelling(pattern):
+            raise BadInput(error)
 
 
 def _inherit(experiment: dict[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
@@ -280,7 +297,8 @@ def _read_canary(file: TomlFile, folder: Path) -> list[Cell]:
     with _errors_at(file, f"[{CANARY}]"):
         if not isinstance(table, dict) or "bug" not in table:
             raise BadInput("the canary needs a 'bug' to detect: `raftstorm bugs` lists them")
-        options = {"cluster": "sim", **_cell_options(table, "the canary", left_out="name")}
+        _check_keys(table, [name for name in _OPTION_NAMES if name != "name"], "the canary")
+        options = {"cluster": "sim", **_normalize_options(table)}
         runs = CANARY_RUNS if is_simulator(options["cluster"]) else REAL_CANARY_RUNS
         return [*expand_cells(CANARY, options, folder, runs, canary=True)]
 
@@ -323,8 +341,9 @@ class Requirements:
             succeeded, output = self._results[command]
             lines = output.strip().splitlines() or ["no output"]
             if not succeeded:
-                errors = [line for line in lines if "error" in line.lower()]  # Docker ends with a hint about --help
-                error = _SHELL_PREFIX.sub("", (errors or lines)[-1])
+                # The very last line is only the fallback, because Docker ends with a hint about --help.
+                error_line = next((line for line in reversed(lines) if "error" in line.lower()), lines[-1])
+                error = _SHELL_PREFIX.sub("", error_line)
                 folder = portable_path(self._folder.absolute())
                 where = "" if folder == Path() else f" in {folder}"
                 return f"`{command}` failed{where}: {plain(error, 200)}"

@@ -1,7 +1,6 @@
 """Builds the system under test, at the current commit or at an earlier one in a temporary checkout.
 
-A checkout resembles the working tree: it has its permissions, submodules and untracked files, and lies among the
-results, because an engine in another container may share the job's directory but not its TMPDIR. The user's own files
+A checkout resembles the working tree: it has its permissions, submodules and untracked files. The user's own files
 are never changed, except by the cell's build command.
 """
 
@@ -84,23 +83,27 @@ def store_build_log(run: PlannedRun) -> None:
 @contextmanager
 def temporary_checkout(run: PlannedRun, commit: str) -> Iterator[Path]:
     """Checks out the repository of a run's source at `commit`. Raises BadInput if the run cannot test it."""
-    executable, source = executable_of(run.experiment), run.source or Path()
-    if executable and not run.tested.build and not is_tracked(executable):
+    if not run.tested.build and (executable := _untracked_executable(run.experiment)):
         raise BadInput(f"git does not track {executable}, so the cell needs a 'build' command")
+    # A Docker engine in another container may share the results directory, but not TMPDIR.
     results = run.result_folder.parent.resolve()
     with _locked_directory(results / CHECKOUTS) as folder:
-        checkout = export_commit(source, commit, folder / "tree", left_out=results)
+        checkout = export_commit(run.source or Path(), commit, folder / "tree", left_out=results)
         if checkout is None:
             raise BadInput(f"the repository does not have the commit {commit[:SHORT]}")
         relocated = relocate(run, checkout).experiment
-        build_output = executable_of(relocated) if run.tested.build else None
-        if build_output and not is_tracked(build_output):
+        if run.tested.build and (build_output := _untracked_executable(relocated)):
             build_output.unlink()  # it was copied from the working tree, and the build might consider it up to date
         try:
             yield checkout
         finally:
             if run.experiment.compose:
                 _remove_images(relocated)
+
+
+def _untracked_executable(experiment: Experiment) -> Path | None:
+    executable = executable_of(experiment)
+    return None if executable is None or is_tracked(executable) else executable
 
 
 @contextmanager
@@ -140,23 +143,23 @@ def relocate(run: PlannedRun, checkout: Path) -> PlannedRun:
     experiment, source = run.experiment, run.source or Path()
     root = repository_root(source) or source
 
-    def move(path: str | Path) -> str:
+    def in_checkout(path: str | Path) -> str:
         real = Path(path).resolve()
         return str(checkout / real.relative_to(root) if real.is_relative_to(root) else path)
 
     if runs_from_source(experiment):
-        options: dict[str, Any] = {"node_source": move(experiment.node_source or source)}
+        options: dict[str, Any] = {"node_source": in_checkout(experiment.node_source or source)}
     elif experiment.compose:
         options = _relocate_compose(Path(experiment.compose), experiment.compose_override, root, checkout)
     elif experiment.server:
-        options = {"server": move(experiment.server)}
+        options = {"server": in_checkout(experiment.server)}
     elif experiment.node_command:
         words = shlex.split(experiment.node_command)
-        options = {"node_command": shlex.join(move(word) if os.path.isfile(word) else word for word in words)}
+        options = {"node_command": shlex.join(in_checkout(word) if os.path.isfile(word) else word for word in words)}
     else:
-        options = {"system": move(experiment.system)} if ".py" in experiment.system else {}
+        options = {"system": in_checkout(experiment.system)} if ".py" in experiment.system else {}
     experiment = msgspec.structs.replace(experiment, **options)
-    return replace(run, experiment=experiment, source=Path(move(source)), source_error=None)
+    return replace(run, experiment=experiment, source=Path(in_checkout(source)), source_error=None)
 
 
 def _relocate_compose(file: Path, overrides: Sequence[str], root: Path, checkout: Path) -> dict[str, Any]:
@@ -175,7 +178,8 @@ def _relocate_compose(file: Path, overrides: Sequence[str], root: Path, checkout
 def export_commit(source: Path, commit: str, target: Path, left_out: Path | None = None) -> Path | None:
     """Clones the repository that holds `source`, since builds often ask git for the version.
 
-    Returns None if it lacks the commit. Raises BadInput."""
+    Untracked files are copied too, except the directory `left_out`. Returns `target`, or None if the repository lacks
+    the commit. Raises BadInput."""
     root = repository_root(source)
     if root is None or not has_commit(root, commit):
         return None
@@ -210,16 +214,17 @@ def untracked_paths(root: Path) -> list[str]:
 def _copy_untracked(root: Path, target: Path, left_out: Path | None) -> None:
     """Copies files such as .env, secrets and certificates."""
     for name in untracked_paths(root):
-        if left_out is None or not left_out.is_relative_to(root / name):
-            # If the system needs a file that cannot be copied, that shows when the checkout is tested.
-            with suppress(OSError):
-                for path in _small_tree(root / name):
-                    _copy(path, target / path.relative_to(root))
+        if left_out is not None and left_out.is_relative_to(root / name):
+            continue
+        with suppress(OSError):  # if the system needs the file, that shows when the checkout is tested
+            for path in _paths_worth_copying(root / name):
+                _copy(path, target / path.relative_to(root))
 
 
-def _small_tree(top: Path) -> list[Path]:
+def _paths_worth_copying(top: Path) -> list[Path]:
     """Lists a path and everything below it, parents first, or nothing if it is not worth copying."""
-    if top.name == "__pycache__" or any((top / marker).exists() for marker in NOT_COPIED if top.is_dir()):
+    has_marker = top.is_dir() and any((top / marker).exists() for marker in NOT_COPIED)
+    if has_marker or top.name == "__pycache__":
         return []
     below = top.rglob("*") if top.is_dir() and not top.is_symlink() else ()
     paths, size_bytes = [], 0

@@ -77,37 +77,131 @@ class ChildResult(NamedTuple):
 
 def execute_real_run(run: PlannedRun) -> RunResult:
     started_s = time.monotonic()
-    timeout_s = TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit + (run.search.seconds if run.search else 0.0)
     is_cancelled = IS_CANCELLED.get()
     meter = CpuMeter()
-    arguments = _prepare_search(run, run.search) if run.search else _arguments(run)
-    child = run_child(arguments, lambda: is_cancelled() or time.monotonic() - started_s > timeout_s)
-    outcomes = _new_outcomes(run, run.search) if run.search else ()
-    page = _search_page(run) if run.search else b""
-    further: list[JournalEntry] = []
-    if child.exit_code is None:
-        entry = error_entry(run, f"timed out after {timeout_s:.0f} s")
-    elif run.search:
-        entry, *further = _read_search(run, child, outcomes)
+
+    def should_abort() -> bool:
+        return is_cancelled() or time.monotonic() - started_s > _timeout_s(run)
+
+    if run.search:
+        result = _execute_search(run, run.search, should_abort)
     else:
-        entry = _read_entry(run, child)
-    is_kept = run.keep_valid if entry.outcome is Outcome.VALID else run.keep_failing
+        child = run_child(["run", *to_flags(run.experiment)], should_abort)
+        result = RunResult(_read_entry(run, child), child.lag_ms)
+
+    is_kept = run.keep_valid if result.entry.outcome is Outcome.VALID else run.keep_failing
     if not is_kept:
         shutil.rmtree(run.folder, ignore_errors=True)
     stored = run.relative_folder if run.folder.exists() else None
-    entry = msgspec.structs.replace(entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
-    return RunResult(entry, child.lag_ms, meter.read(), outcomes, search_page=page, further=tuple(further))
+    entry = msgspec.structs.replace(result.entry, run=stored, seconds=round(time.monotonic() - started_s, 3))
+    return result._replace(entry=entry, cpu=meter.read())
 
 
-def _arguments(run: PlannedRun) -> list[str]:
-    """Returns the arguments of `raftstorm` for a run.
+def _timeout_s(run: PlannedRun) -> float:
+    search_s = run.search.seconds if run.search else 0.0
+    return TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit + search_s
 
-    Those for a search are only shown to the user. The night itself resumes a prepared one (`_prepare_search`)."""
-    if run.search is None:
-        return ["run", *to_flags(run.experiment)]
-    options = _given_options(run, run.search) | {"seed": run.seed}
-    flags = (option_flags(OPTIONS[name], value) for name, value in options.items())
-    return ["explore", *chain.from_iterable(flags), "--minutes", f"{run.search.seconds / 60:.3f}"]
+
+def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
+    """Runs a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
+    command = python_argv("-m", "raftstorm.harness.cli.child_process", *arguments, "--json")
+    lags_ms = [0.0]
+    with TemporaryFile() as stdout, TemporaryFile() as stderr:
+        # The new session keeps Ctrl-C away from the child: the parent decides when it stops.
+        process = subprocess.Popen(
+            command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True
+        )
+        while (exit_code := process.poll()) is None:
+            if should_abort():
+                _abort(process)
+                break
+            wake_s = time.monotonic() + POLL_INTERVAL_S
+            time.sleep(POLL_INTERVAL_S)
+            lags_ms.append(1000 * (time.monotonic() - wake_s))
+        lag_p99_ms = sorted(lags_ms)[int(0.99 * len(lags_ms))]
+        return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), lag_p99_ms)
+
+
+def _abort(process: subprocess.Popen[bytes]) -> None:
+    """Interrupts the child process twice, then kills it.
+
+    Any cluster that it leaves behind is removed before the next run."""
+    for _ in range(2):
+        process.send_signal(signal.SIGINT)
+        time.sleep(1)
+    try:
+        process.wait(SHUTDOWN_TIMEOUT_S)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()
+
+
+def _last_line(file: IO[bytes]) -> str:
+    file.seek(0)
+    return file.read().decode("utf-8", "replace").strip().rpartition("\n")[2]
+
+
+def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
+    if child.exit_code is None:
+        return error_entry(run, f"timed out after {_timeout_s(run):.0f} s")
+    if child.exit_code not in VERDICT_EXIT_CODES:
+        reason = child.last_error or f"exited with code {child.exit_code} and no message"
+        if child.exit_code < 0:  # its last line is then only a progress message
+            number = -child.exit_code
+            reason = f"the raftstorm process was terminated by signal {number} ({signal.strsignal(number)})"
+        return _start_failure_entry(run, child) or error_entry(run, reason)
+    try:
+        return stored_entry(run, msgspec.json.decode(child.last_output, type=dict[str, Any]), child.lag_ms)
+    except (msgspec.MsgspecError, StoreError) as error:
+        return error_entry(run, f"the verdict cannot be read: {error}")
+
+
+def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | None:
+    """Returns the failure of a commit whose system could not be built or started, if that is what happened."""
+    experiment = run.experiment
+    if experiment.node_source and (crash := STARTUP_CRASH.search(child.last_error)):
+        return build_failure_entry(run, f"The node does not start: {crash['file']}, {crash['line']}: {crash['error']}")
+    is_users_own = experiment.compose or experiment.server or experiment.image or is_location(experiment.system)
+    if not is_users_own:
+        return None
+    with suppress(StoreError):
+        metadata = RunFolder(run.folder).run()
+        stage, message = metadata.get("start_failure"), str(metadata.get("trouble"))
+        is_starved = stage == "ready" and child.lag_ms > STARVED_MS
+        is_machine_to_blame = is_starved or MACHINE_PROBLEM.search(message)
+        if stage in START_FAILURES and not is_machine_to_blame:
+            run = _with_recorded_version(run, metadata)
+            return build_failure_entry(run, plain(message, MAX_REASON_LENGTH), START_FAILURES[stage])
+    return None
+
+
+def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0) -> JournalEntry:
+    """Creates the entry for a checked run in its directory. Raises StoreError."""
+    metadata = RunFolder(run.folder).run()
+    # After a crash loop, `trouble` describes the system's failure, and not an error of the harness.
+    error = "" if metadata.get("crash_loop") else plain(metadata.get("trouble") or "", 600)
+    return verdict_entry(_with_recorded_version(run, metadata), verdict, lag_ms=lag_ms, error=error)
+
+
+def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> PlannedRun:
+    """Adds the version that the run has recorded. The recorded commit is ignored, since a worker runs from a copy."""
+    recorded = {name: mapping(metadata.get("tested")).get(name) for name in ("version", "digest", "built")}
+    return replace(run, tested=msgspec.structs.replace(run.tested, **recorded))
+
+
+def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], bool]) -> RunResult:
+    child = run_child(_prepare_search(run, search), should_abort)
+    outcomes = _new_outcomes(run, search)
+    page = _search_page(run)
+    if child.exit_code is None:
+        return RunResult(_read_entry(run, child), child.lag_ms, outcomes=outcomes, search_page=page)
+    try:
+        entries = _search_entries(run, search, child, outcomes)
+    except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
+        entries = [error_entry(run, f"the search cannot be read: {error}")]
+    finally:
+        shutil.rmtree(_search_folder(run), ignore_errors=True)
+    return RunResult(entries[0], child.lag_ms, outcomes=outcomes, search_page=page, further=tuple(entries[1:]))
 
 
 def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
@@ -150,33 +244,37 @@ def _search_folder(run: PlannedRun) -> Path:
     return run.folder.with_name(f"{run.folder.name}-search")
 
 
-def _read_search(run: PlannedRun, child: ChildResult, outcomes: Sequence[trial.Outcome]) -> list[JournalEntry]:
-    """Returns the entries of a finished search, and deletes its directory.
-
-    A search that found something has an entry for each run that it kept. Those runs move to the planned directory."""
-    try:
-        if child.exit_code not in VERDICT_EXIT_CODES:  # the search's first run may show why the servers do not start
-            if file := min(_search_folder(run).glob("**/run.json"), default=None):
-                file.parent.rename(run.folder)
-            return [_read_entry(run, child)]
-        summary = msgspec.json.decode(child.last_output, type=dict[str, Any])
-        if kept := kept_runs(open_search(_search_folder(run)), outcomes):
-            return _kept_entries(run, kept, child.lag_ms)
-        tonight = SearchTotals()  # the runs of earlier nights say nothing about this version
-        for outcome in outcomes:
-            tonight.add(outcome)
-        # No run was kept, so the entry is made from a stand-in for a verdict.json.
-        reasons = [{"checker": "search", "reason": tonight.inconclusive_reason}]
-        verdict = {"verdict": tonight.verdict.value, "checkers": reasons, "anomalies": []}
-        entry = verdict_entry(_with_recorded_version(run, summary), verdict)
-        return [msgspec.structs.replace(entry, command=shlex.join(["raftstorm", *_arguments(run)]))]
-    except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
-        return [error_entry(run, f"the search cannot be read: {error}")]
-    finally:
-        shutil.rmtree(_search_folder(run), ignore_errors=True)
+def _search_entries(
+    run: PlannedRun, search: Search, child: ChildResult, outcomes: Sequence[trial.Outcome]
+) -> list[JournalEntry]:
+    """Moves the runs that are worth keeping to `run.folder`. Returns their entries, or else one for the search."""
+    if child.exit_code not in VERDICT_EXIT_CODES:  # the search's first run may show why the servers do not start
+        if file := min(_search_folder(run).glob("**/run.json"), default=None):
+            file.parent.rename(run.folder)
+        return [_read_entry(run, child)]
+    summary = msgspec.json.decode(child.last_output, type=dict[str, Any])
+    if kept := kept_runs(open_search(_search_folder(run)), outcomes):
+        return _store_kept_runs(run, kept, child.lag_ms)
+    entry = verdict_entry(_with_recorded_version(run, summary), _search_verdict(outcomes))
+    return [msgspec.structs.replace(entry, command=_search_command_for_user(run, search))]
 
 
-def _kept_entries(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
+def _search_verdict(tonights_outcomes: Sequence[trial.Outcome]) -> dict[str, Any]:
+    """Returns the result of a search in the form of a run's verdict.json."""
+    totals = SearchTotals()
+    for outcome in tonights_outcomes:
+        totals.add(outcome)
+    checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
+    return {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}
+
+
+def _search_command_for_user(run: PlannedRun, search: Search) -> str:
+    options = _given_options(run, search) | {"seed": run.seed}
+    flags = chain.from_iterable(option_flags(OPTIONS[name], value) for name, value in options.items())
+    return shlex.join(["raftstorm", "explore", *flags, "--minutes", f"{search.seconds / 60:.3f}"])
+
+
+def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
     """The first kept run takes the planned directory. runners.py later moves the others, and corrects their entries."""
     entries = []
     for position, each in enumerate(kept):
@@ -185,85 +283,3 @@ def _kept_entries(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> li
         stored = stored_entry(run, RunFolder(folder).verdict() or {}, lag_ms)
         entries.append(msgspec.structs.replace(entry_of(each, stored), command=replay_command(run.folder)))
     return entries
-
-
-def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
-    """Runs a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
-    command = python_argv("-m", "raftstorm.harness.cli.child_process", *arguments, "--json")
-    lags_ms = [0.0]
-    with TemporaryFile() as stdout, TemporaryFile() as stderr:
-        # The new session keeps Ctrl-C away from the child: the parent decides when it stops.
-        process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True
-        )
-        while (exit_code := process.poll()) is None:
-            if should_abort():
-                _abort(process)
-                break
-            wake_s = time.monotonic() + POLL_INTERVAL_S
-            time.sleep(POLL_INTERVAL_S)
-            lags_ms.append(1000 * (time.monotonic() - wake_s))
-        lag_p99_ms = sorted(lags_ms)[int(0.99 * len(lags_ms))]
-        return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), lag_p99_ms)
-
-
-def _abort(process: subprocess.Popen[bytes]) -> None:
-    """Interrupts the child process twice, then kills it.
-
-    Any cluster that it leaves behind is removed before the next run."""
-    for _ in range(2):
-        process.send_signal(signal.SIGINT)
-        time.sleep(1)
-    try:
-        process.wait(SHUTDOWN_TIMEOUT_S)
-    except subprocess.TimeoutExpired:
-        process.kill()
-        process.wait()
-
-
-def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
-    if child.exit_code not in VERDICT_EXIT_CODES:
-        reason = child.last_error or f"exited with code {child.exit_code} and no message"
-        if child.exit_code is not None and child.exit_code < 0:  # its last line is then only a progress message
-            number = -child.exit_code
-            reason = f"the raftstorm process was terminated by signal {number} ({signal.strsignal(number)})"
-        return _start_failure_entry(run, child) or error_entry(run, reason)
-    try:
-        return stored_entry(run, msgspec.json.decode(child.last_output, type=dict[str, Any]), child.lag_ms)
-    except (msgspec.MsgspecError, StoreError) as error:
-        return error_entry(run, f"the verdict cannot be read: {error}")
-
-
-def stored_entry(run: PlannedRun, verdict: Mapping[str, Any], lag_ms: float = 0.0) -> JournalEntry:
-    """Creates the entry for a checked run in its directory. Raises StoreError."""
-    metadata = RunFolder(run.folder).run()
-    # After a crash loop, `trouble` describes the system's failure, and not an error of the harness.
-    error = "" if metadata.get("crash_loop") else plain(metadata.get("trouble") or "", 600)
-    return verdict_entry(_with_recorded_version(run, metadata), verdict, lag_ms=lag_ms, error=error)
-
-
-def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> PlannedRun:
-    """Adds the version that the run has recorded. The recorded commit is ignored, since a worker runs from a copy."""
-    recorded = {name: mapping(metadata.get("tested")).get(name) for name in ("version", "digest", "built")}
-    return replace(run, tested=msgspec.structs.replace(run.tested, **recorded))
-
-
-def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | None:
-    """Returns the failure of a commit whose system could not be built or started, if that is what happened."""
-    experiment = run.experiment
-    if experiment.node_source and (crash := STARTUP_CRASH.search(child.last_error)):
-        return build_failure_entry(run, f"The node does not start: {crash['file']}, {crash['line']}: {crash['error']}")
-    is_users_own = experiment.compose or experiment.server or experiment.image or is_location(experiment.system)
-    with suppress(StoreError):
-        metadata = RunFolder(run.folder).run()
-        stage, message = metadata.get("start_failure"), str(metadata.get("trouble"))
-        is_starved = stage == "ready" and child.lag_ms > STARVED_MS
-        if is_users_own and stage in START_FAILURES and not is_starved and not MACHINE_PROBLEM.search(message):
-            run = _with_recorded_version(run, metadata)
-            return build_failure_entry(run, plain(message, MAX_REASON_LENGTH), START_FAILURES[stage])
-    return None
-
-
-def _last_line(file: IO[bytes]) -> str:
-    file.seek(0)
-    return file.read().decode("utf-8", "replace").strip().rpartition("\n")[2]

@@ -52,7 +52,7 @@ class Runners:
         self._simulated = BatchRunner(simulated, simulate_run, _handle_error)
         self._real = BatchRunner(real, execute_real_run, _handle_error)
         self._real.concurrency = self._machines = real.machines
-        self._per_machine = real.capacity // real.machines
+        self._max_per_machine = real.capacity // real.machines
         self._jobs = jobs
         self._tick = tick
         self._running: list[PlannedRun] = []
@@ -61,16 +61,13 @@ class Runners:
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
             yield run, with_local_paths(run, result.entry)
-            if result.further and run.search and run.search.record is not None:
-                yield from _further_entries(run, result.further)
+            if result.further and _is_cell_search(run):
+                yield from _unpack_further_runs(run, result.further)
 
     def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
-        for run, result in self._real.run(map(self._start, runs), self._tick):
-            if result.cpu is not None and not any(each.search for each in self._running):
-                running = ceil(len(self._running) / self._machines)
-                self._real.concurrency = self._machines * affordable_jobs(result.cpu, running, self._per_machine)
-            self._running.remove(run)
-            if run.search and run.search.record is not None:
+        for run, result in self._real.run(map(self._on_start, runs), self._tick):
+            self._on_finish(run, result)
+            if _is_cell_search(run):
                 save_record(run, result.outcomes)
             if result.search_page:
                 page = f"{run.folder.name}.html"
@@ -78,13 +75,26 @@ class Runners:
                 result = result._replace(entry=msgspec.structs.replace(result.entry, search_page=page))
             yield run, result
 
-    def _start(self, run: PlannedRun) -> PlannedRun:
+    def _on_start(self, run: PlannedRun) -> PlannedRun:
         if run.search:  # it fills its machine by itself, so nothing more starts beside it
             self._real.concurrency = self._machines
-            jobs = self._jobs and max(1, self._jobs - len(self._running))
-            run = replace(run, search=run.search._replace(jobs=jobs))
+            free_jobs = max(1, self._jobs - len(self._running)) if self._jobs else None
+            run = replace(run, search=run.search._replace(jobs=free_jobs))
         self._running.append(run)
         return run
+
+    def _on_finish(self, finished: PlannedRun, result: RunResult) -> None:
+        is_searching = any(run.search for run in self._running)
+        if result.cpu is not None and not is_searching:
+            running_per_machine = ceil(len(self._running) / self._machines)
+            jobs_per_machine = affordable_jobs(result.cpu, running_per_machine, self._max_per_machine)
+            self._real.concurrency = self._machines * jobs_per_machine
+        self._running.remove(finished)
+
+
+def _is_cell_search(run: PlannedRun) -> bool:
+    """Tells a cell's own search from one that a bisection runs, which has no record of earlier nights."""
+    return run.search is not None and run.search.record is not None
 
 
 @contextmanager
@@ -98,16 +108,20 @@ def open_runners(cluster: DaskCluster | None, tick: Callable[[], object], jobs: 
 
 def with_local_paths(run: PlannedRun, entry: JournalEntry) -> JournalEntry:
     """Replaces any paths of a Dask worker in an entry, and notes if its run directory did not arrive."""
-    command = entry.command if run.search else run_command(run.experiment)
-    entry = msgspec.structs.replace(entry, command=command, run=entry.run and run.relative_folder)
-    if entry.run is None or (run.folder / "run.json").exists():
+    if not run.search:
+        entry = msgspec.structs.replace(entry, command=run_command(run.experiment))
+    if entry.run is None:
         return entry
+    if (run.folder / "run.json").exists():
+        return msgspec.structs.replace(entry, run=run.relative_folder)
     reason = "not stored: the run directory is too large to transfer, or could not be written"
     return msgspec.structs.replace(entry, run=None, reason="; ".join(filter(None, (entry.reason, reason))))
 
 
-def _further_entries(search: PlannedRun, entries: Sequence[JournalEntry]) -> Iterator[tuple[PlannedRun, JournalEntry]]:
-    """Makes further runs of the cell from those that arrived inside the directory of its search."""
+def _unpack_further_runs(
+    search: PlannedRun, entries: Sequence[JournalEntry]
+) -> Iterator[tuple[PlannedRun, JournalEntry]]:
+    """Moves each run in a search's FURTHER_RUNS directory to a directory of its own, as a new run of the cell."""
     for position, entry in enumerate(entries, start=1):
         number = KEPT_RUNS_FROM * (search.number + 1) + position
         run = replace(search.variant(str(number)), number=number)
@@ -115,7 +129,8 @@ def _further_entries(search: PlannedRun, entries: Sequence[JournalEntry]) -> Ite
             (search.folder / FURTHER_RUNS / str(position)).rename(run.folder)
             if schedule := entry.schedule:
                 schedule = msgspec.structs.replace(schedule, options=options_of(RunFolder(run.folder), search))
-                run, entry = replay_of(run, schedule), msgspec.structs.replace(entry, schedule=schedule)
+                run = replay_of(run, schedule)
+                entry = msgspec.structs.replace(entry, schedule=schedule)
         stored = {"number": run.number, "run": run.relative_folder, "command": replay_command(run.folder)}
         yield run, with_local_paths(run, msgspec.structs.replace(entry, **stored))
     shutil.rmtree(search.folder / FURTHER_RUNS, ignore_errors=True)
@@ -150,8 +165,9 @@ def _simulate(run: PlannedRun) -> JournalEntry:
     from raftstorm.harness.simulation.simulate import simulate  # must be imported after the node source is loaded
 
     entry = verdict_entry(run, verdict_in_memory(simulate(create_plan(run.experiment, run.script))))
-    is_new = entry.expected or {group.primary.group_key for group in entry.groups} - run.stored_failures
-    if not (run.keep_failing and is_new):
+    has_new_failure = any(group.primary.group_key not in run.stored_failures for group in entry.groups)
+    is_worth_storing = has_new_failure or bool(entry.expected)
+    if not (run.keep_failing and is_worth_storing):
         return entry
     try:
         store_simulation(create_plan(run.experiment, run.script), run.folder)

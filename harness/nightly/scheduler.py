@@ -42,10 +42,9 @@ class Scheduler:
         self._progress = progress
         self._keep_valid = keep_valid
         self._canary_found = False
-        self._reproduced: set[str] = set()
-        """The cells that have shown the failure that they expect."""
-        self._has_ever_started: dict[str, bool] = {}
-        """For each cell with a verdict, whether its system has started in any run."""
+        self._cells_with_expected_failure: set[str] = set()
+        self._cells_that_started: set[str] = set()
+        self._cells_with_start_failure: set[str] = set()
         self._seen_failures: set[tuple[str, ...]] = set()
         self._stored_failures: set[tuple[str, ...]] = set()
         """The failures for which the directory of a simulated run has been kept."""
@@ -65,7 +64,8 @@ class Scheduler:
 
         self._run_queue(deque(run for run in pending if run.canary), reserve_s)
         half_s = (self._progress.time_left_s() - reserve_s) / 2
-        self._run_queue(real, reserve_s + (half_s if simulated and isfinite(half_s) else 0.0))
+        for_simulations_s = half_s if simulated and isfinite(half_s) else 0.0
+        self._run_queue(real, reserve_s + for_simulations_s)
         self._run_queue(deque(simulated), reserve_s)
         self._run_queue(real, reserve_s)
         if not self._progress.interrupted():  # after an interruption, the next session repeats these runs
@@ -86,30 +86,34 @@ class Scheduler:
 
     def _run_queue(self, queue: deque[PlannedRun], reserve_s: float) -> None:
         """Removes runs from `queue` and executes them, until none is left that is needed and fits into the time."""
-        while first := self._next_run(queue, reserve_s):  # the last runs of a batch may queue retries
+        while first := self._peek(queue, reserve_s):  # the last runs of a batch may queue retries
             for run, entry in self._runners.run(self._take(queue, reserve_s), simulated=first.is_simulated):
-                may_be_chance = entry.outcome in RETRIED or (entry.build_failed and not run.is_simulated)
-                if may_be_chance and run.retry_reason is None:
-                    self._awaiting_retry[run_id(entry)] = entry
-                    retry = run.retry(f"{entry.outcome}: {entry.reason or entry.failures[0].text}")
-                    if entry.build_failed:  # the retry decides whether the cell's other runs are needed
-                        queue.appendleft(retry)
-                    else:
-                        queue.append(retry)
-                elif entry.run and run.is_simulated and self._has_stored_duplicates(entry):
-                    shutil.rmtree(run.folder, ignore_errors=True)  # two workers stored the same failure concurrently
+                if _needs_retry(run, entry):
+                    self._queue_retry(queue, run, entry)
+                elif run.is_simulated and self._is_stored_twice(entry):
+                    shutil.rmtree(run.folder, ignore_errors=True)
                     self._record(msgspec.structs.replace(entry, run=None))
                 else:
                     self._record(entry)
 
-    def _has_stored_duplicates(self, entry: JournalEntry) -> bool:
-        """Returns True if other runs have been kept for all of this entry's failures."""
-        is_first_reproduction = entry.expected and entry.cell not in self._reproduced
-        return not is_first_reproduction and _failure_keys(entry) <= self._stored_failures
+    def _queue_retry(self, queue: deque[PlannedRun], run: PlannedRun, entry: JournalEntry) -> None:
+        self._awaiting_retry[run_id(entry)] = entry
+        retry = run.retry(f"{entry.outcome}: {entry.reason or entry.failures[0].text}")
+        if entry.build_failed:  # the retry decides whether the cell's other runs are needed
+            queue.appendleft(retry)
+        else:
+            queue.append(retry)
+
+    def _is_stored_twice(self, entry: JournalEntry) -> bool:
+        """Returns True if a run was stored while other workers stored runs for all of its failures."""
+        is_first_reproduction = entry.expected and entry.cell not in self._cells_with_expected_failure
+        if not entry.run or is_first_reproduction:
+            return False
+        return _failure_keys(entry) <= self._stored_failures
 
     def _take(self, queue: deque[PlannedRun], reserve_s: float) -> Iterator[PlannedRun]:
         """Removes and yields one run after another, each updated with what the night has found so far."""
-        while run := self._next_run(queue, reserve_s):
+        while run := self._peek(queue, reserve_s):
             queue.remove(run)
             if run.search is not None:
                 seconds = min(run.search.seconds, self._progress.time_left_s() - reserve_s)
@@ -120,17 +124,21 @@ class Scheduler:
                 run = replace(run, keep_failing=True, keep_valid=self._keep_valid, stored_failures=stored)
             yield run
 
-    def _next_run(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
+    def _peek(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
         """Returns the first queued run that is still needed and fits into the remaining time."""
         if self._progress.interrupted():
             return None
         available_s = self._progress.time_left_s() - reserve_s
-        ended = self._reproduced | {cell for cell, started in self._has_ever_started.items() if not started}
         for run in queue:
-            is_over = self._canary_found if run.canary else run.cell in ended
-            if not is_over and min_duration_s(run.experiment) <= available_s:
+            if not self._has_cell_ended(run) and min_duration_s(run.experiment) <= available_s:
                 return run
         return None
+
+    def _has_cell_ended(self, run: PlannedRun) -> bool:
+        if run.canary:
+            return self._canary_found
+        never_starts = run.cell in self._cells_with_start_failure and run.cell not in self._cells_that_started
+        return never_starts or run.cell in self._cells_with_expected_failure
 
     def _record(self, entry: JournalEntry) -> None:
         self._store.add(entry)
@@ -145,13 +153,22 @@ class Scheduler:
         if entry.canary:
             self._canary_found |= entry.outcome is Outcome.INVALID
             return
-        if entry.has_verdict:
-            self._has_ever_started[entry.cell] = self._has_ever_started.get(entry.cell, False) or not entry.build_failed
+        if entry.has_verdict and entry.build_failed:
+            self._cells_with_start_failure.add(entry.cell)
+        elif entry.has_verdict:
+            self._cells_that_started.add(entry.cell)
         if entry.expected:
-            self._reproduced.add(entry.cell)
+            self._cells_with_expected_failure.add(entry.cell)
         self._seen_failures |= _failure_keys(entry)
         if entry.run and entry.simulated:  # a stored real run is no substitute: it does not replay exactly
             self._stored_failures |= _failure_keys(entry)
+
+
+def _needs_retry(run: PlannedRun, entry: JournalEntry) -> bool:
+    if run.retry_reason is not None:  # this was the retry
+        return False
+    servers_did_not_start = entry.build_failed and not run.is_simulated
+    return servers_did_not_start or entry.outcome in RETRIED
 
 
 def _failure_keys(entry: JournalEntry) -> set[tuple[str, ...]]:

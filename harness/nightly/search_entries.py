@@ -54,10 +54,12 @@ def _runs_of_bugs(store: SearchStore, runs_tonight: int) -> list[KeptRun]:
             possibly_same_as="" if bug.possibly_same_as is None else titles.get(bug.possibly_same_as, ""),
             also_covers=tuple(titles[number] for number in bug.also_covers),
         )
-        found_in, reduced_run = store.kept_run(bug.found_in), store.kept_run(bug.reduced_run)
+        original_run = store.kept_run(bug.found_in)
+        reduced_run = store.kept_run(bug.reduced_run)
         is_worst = not kept
-        if found_in and (is_worst or not reduced_run):
-            kept.append(KeptRun(found_in, bug, found))
+        needs_original = is_worst or reduced_run is None
+        if original_run and needs_original:
+            kept.append(KeptRun(original_run, bug, found))
         if reduced_run:
             kept.append(KeptRun(reduced_run, bug, found, bug.schedule))
     return kept
@@ -72,15 +74,16 @@ def _runs_of_expected_failures(store: SearchStore, outcomes: Sequence[Outcome]) 
         for finding in outcome.expected:
             pattern = finding.expected
             shown |= {(pattern, narrowest(circumstances)) for circumstances in finding.after}
-        if shown - covered and store.kept_run(store.run_name(outcome)):
+        has_new_pair = not shown.issubset(covered)
+        if has_new_pair and store.kept_run(store.run_name(outcome)):
             kept.append(KeptRun(store.run_path(outcome)))
             covered |= shown
     return kept
 
 
 def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
-    """Narrows the entry of a stored run to what it was kept for."""
-    if kept.bug is None:  # only its expected failures remain, which are those that a pattern covers
+    """Returns a run's entry with only the bug, or only the expected failures, for which the run was kept."""
+    if kept.bug is None:  # a failure is expected if it has a pattern
         return replace(
             stored,
             failures=tuple(observed for observed in stored.failures if observed.failure.pattern),
@@ -89,7 +92,7 @@ def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
     system = stored.tested.system  # a night's failures name their system, and those of a search do not
     evidence = [replace(each, failure=replace(each.failure, system=system)) for each in kept.bug.evidence]
     group = FailureGroup(tuple(evidence))
-    schedule = kept.schedule and kept.schedule.of_system(system)
+    schedule = kept.schedule.of_system(system) if kept.schedule else None
     return replace(
         stored,
         failures=flatten_groups([group]),
@@ -97,7 +100,7 @@ def entry_of(kept: KeptRun, stored: JournalEntry) -> JournalEntry:
         tolerated=(),
         circumstances=((group.primary, group.primary.trigger),),
         schedule=schedule,
-        shrunk_size=schedule and str(schedule),
+        shrunk_size=str(schedule) if schedule else None,
         found=kept.found,
     )
 

@@ -3,6 +3,8 @@
 A cell's *record* is a file with the outcomes of its earlier runs. Nothing else is carried over. The options and the
 code are always today's, so a record from a CI cache needs no trust. The record lies beside the night's journals and has
 their suffix, so that a CI job that keeps the journals keeps the record too.
+
+An outcome's `reach` lists what its run has tried, such as its *episodes*, which are short sequences of faults.
 """
 
 from __future__ import annotations
@@ -35,9 +37,12 @@ def load_record(run: PlannedRun) -> tuple[Outcome, ...]:
 
 def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     """Adds outcomes to the record, without their failures, which would count against every later version."""
-    # A failed run is only worth keeping if its `reach` says what it has tried.
-    useful = [outcome for outcome in (*load_record(run), *new) if outcome.reach or not _has_failed(outcome)]
-    outcomes = [_without_failures(outcome) for outcome in useful]
+    outcomes = []
+    for outcome in (*load_record(run), *new):
+        if outcome.verdict is not Verdict.INVALID and outcome.error is None:
+            outcomes.append(outcome)
+        elif outcome.reach:  # of a failed run, only what it has tried is kept
+            outcomes.append(msgspec.structs.replace(outcome, verdict=Verdict.UNKNOWN, findings=(), error=None))
     if len(outcomes) > MAX_OUTCOMES:
         to_combine = len(outcomes) - MAX_OUTCOMES + 1
         outcomes = [_combine(outcomes[:to_combine]), *outcomes[to_combine:]]
@@ -45,28 +50,19 @@ def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     write_atomically(run.result_folder / _file_name(run), msgspec.json.Encoder().encode_lines(kept))
 
 
-def _has_failed(outcome: Outcome) -> bool:
-    return outcome.verdict is Verdict.INVALID or outcome.error is not None
-
-
-def _without_failures(outcome: Outcome) -> Outcome:
-    """Turns a failed run into an unknown one, so that what it has tried still counts but its failures do not."""
-    if not _has_failed(outcome):
-        return outcome
-    return msgspec.structs.replace(outcome, verdict=Verdict.UNKNOWN, findings=(), error=None)
-
-
 def _combine(outcomes: list[Outcome]) -> Outcome:
-    """Returns the last of these outcomes, with the episodes and triggers that any of them has tried."""
-    runs = [each.reach for each in outcomes if each.reach]
-    if not runs:
+    """Returns the last of these outcomes, with the union of what they have tried."""
+    reaches = [outcome.reach for outcome in outcomes if outcome.reach]
+    if not reaches:
         return outcomes[-1]
-    armed = sorted({pair for run in runs for pair in run.armed})
-    interrupted = sorted({pair for run in runs for pair in run.interrupted})
-    episodes = {each.choices: msgspec.structs.replace(each, seconds=0.0) for run in runs for each in run.episodes}
-    tried = {"armed": tuple(armed), "interrupted": tuple(interrupted), "episodes": tuple(episodes.values())}
-    reach = msgspec.structs.replace(runs[-1], **tried)
-    return msgspec.structs.replace(outcomes[-1], reach=reach, expected=())
+    distinct_episodes = {episode.choices: episode for reach in reaches for episode in reach.episodes}
+    union = msgspec.structs.replace(
+        reaches[-1],
+        armed=tuple(sorted({trigger for reach in reaches for trigger in reach.armed})),
+        interrupted=tuple(sorted({trigger for reach in reaches for trigger in reach.interrupted})),
+        episodes=tuple(msgspec.structs.replace(episode, seconds=0.0) for episode in distinct_episodes.values()),
+    )
+    return msgspec.structs.replace(outcomes[-1], reach=union, expected=())
 
 
 def remove_older_records(folder: Path) -> None:

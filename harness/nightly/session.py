@@ -15,7 +15,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from math import inf
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -26,10 +26,11 @@ from raftstorm.harness.nightly.config import NUMBERS, Settings
 from raftstorm.harness.nightly.confirm_performance_regression import run_pairs
 from raftstorm.harness.nightly.git_checkout import build, remove_abandoned_checkouts
 from raftstorm.harness.nightly.plan import PlannedRun, seed_of
-from raftstorm.harness.nightly.runners import open_runners
+from raftstorm.harness.nightly.runners import Runners, open_runners
 from raftstorm.harness.nightly.scheduler import Scheduler
 from raftstorm.harness.nightly.shrinking import find_short_schedule, record_shrink_error, replay_of, shrink_failures
 from raftstorm.harness.nightly.store import NightlyStore, result_folders
+from raftstorm.results.analysis.failure_signature import FailureGroup
 from raftstorm.results.nightly.comparison import absent_periods, compare_results
 from raftstorm.results.nightly.fix_detection import FailurePeriod, clean_runs_needed
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, ShortSchedule, format_counts
@@ -59,7 +60,6 @@ def run_session(
     """Works until the plan is complete or the budget is spent. Returns True if the user interrupted the session."""
     remove_abandoned_checkouts(store.folder.parent)
     total = sum(not run.canary for run in planned)
-    reserve_s = INVESTIGATION_SHARE * (budget_s or 0.0)
     with (
         show_progress("running", budget_s, used_s=store.used_s()) as progress,
         open_runners(cluster, progress.refresh, jobs) as runners,
@@ -71,33 +71,90 @@ def run_session(
         planned = _build_cells(planned, progress)
         folders = result_folders(store.folder.parent, store.manifest.file)
         earlier = read_results(path for path in folders if path < store.folder)
-        # A search avoids the bugs that it knows, so it must first learn which of them are still there.
-        searches = [run for run in planned if run.search and run.source_error is None]
-        _replay_short_schedules(store, earlier, searches, scheduler, progress)
-        progress.begin("running")
-        scheduler.run(planned, reserve_s)
+        session = _Session(store, planned, earlier, settings.expected, scheduler, runners, progress)
+        session.run(investigation_s=INVESTIGATION_SHARE * (budget_s or 0.0))
+        return progress.interrupted()
 
-        # Investigate, in the time that was reserved.
-        scheduler.run(plan_replays(read_result(store.folder), earlier, planned))
-        _replay_short_schedules(store, earlier, planned, scheduler, progress)
-        _find_short_schedules(store, earlier, planned, settings, progress)
-        result = read_result(store.folder)
-        failures = compare_results(result, earlier, settings.expected).failures
-        bisect_failures(result, failures, planned, runners, progress)
-        shrink_failures(result, progress)
-        run_pairs(result, earlier, planned, runners, progress)
-        if any((store.folder / name).exists() for name in (BISECTIONS, PAIRS)):
-            # The build of an older commit may have replaced an image or a file outside its checkout. So the current
-            # commit is built again, even if the time is up or the user has interrupted.
-            _build_cells(planned, replace(progress, budget_s=inf, interrupted=lambda: False))
+
+@dataclass
+class _Session:
+    store: NightlyStore
+    planned: Sequence[PlannedRun]
+    earlier: Sequence[NightlyResult]
+    expected: Sequence[str]
+    scheduler: Scheduler
+    runners: Runners
+    progress: BatchProgress
+
+    def run(self, investigation_s: float) -> None:
+        # A search avoids the bugs that it knows, so it must first learn which of them are still there.
+        self._replay_short_schedules([run for run in self.planned if run.search and run.source_error is None])
+        self.progress.begin("running")
+        self.scheduler.run(self.planned, reserve_s=investigation_s)
+        self._investigate()
 
         # Any time that is left goes back to the matrix, and then to confirming fixes.
-        progress.begin("running")
-        scheduler.run(planned)
-        if confirmations := plan_confirmations(read_result(store.folder), earlier, planned, store.manifest.seed):
-            progress.begin("confirming fixes")
-            scheduler.run(confirmations)
-        return progress.interrupted()
+        self.progress.begin("running")
+        self.scheduler.run(self.planned)
+        result = read_result(self.store.folder)
+        if confirmations := plan_confirmations(result, self.earlier, self.planned, self.store.manifest.seed):
+            self.progress.begin("confirming fixes")
+            self.scheduler.run(confirmations)
+
+    def _investigate(self) -> None:
+        self.scheduler.run(plan_replays(read_result(self.store.folder), self.earlier, self.planned))
+        self._replay_short_schedules(self.planned)
+        self._find_short_schedules()
+        result = read_result(self.store.folder)
+        failures = compare_results(result, self.earlier, self.expected).failures
+        bisect_failures(result, failures, self.planned, self.runners, self.progress)
+        shrink_failures(result, self.progress)
+        run_pairs(result, self.earlier, self.planned, self.runners, self.progress)
+        if any((self.store.folder / name).exists() for name in (BISECTIONS, PAIRS)):
+            # The build of an older commit may have replaced an image or a file outside its checkout. So the current
+            # commit is built again, even if the time is up or the user has interrupted.
+            _build_cells(self.planned, replace(self.progress, budget_s=inf, interrupted=lambda: False))
+
+    def _replay_short_schedules(self, templates: Sequence[PlannedRun]) -> None:
+        """Replays each short schedule of these cells until it fails, or has passed often enough to rule out chance."""
+        for template, schedule in short_schedules(self.earlier, templates):
+            self.progress.begin(f"replaying {schedule.group.title}")
+            clean_needed = clean_runs_needed(schedule.failed, schedule.runs)
+            for _ in range(2 * clean_needed):  # some replays may be inconclusive
+                replays = [entry for entry in self.store.entries if entry.replays(schedule.group)]
+                has_failed = any(entry.shows(schedule.group) or entry.outcome is Outcome.HARNESS for entry in replays)
+                clean = sum(entry.could_show(schedule.group) for entry in replays)
+                if has_failed or clean >= clean_needed:
+                    break
+                self.scheduler.run([replay_of(further_run(template, self.store.entries, templates), schedule)])
+
+    def _find_short_schedules(self) -> None:
+        result = read_result(self.store.folder)
+        for failure in compare_results(result, self.earlier, self.expected).failures:
+            if failure.expected or self.progress.should_stop():
+                continue
+            if entry := _real_run_to_shrink(failure.group, result):
+                self._shrink_real_run(entry, failure.group)
+
+    def _shrink_real_run(self, entry: JournalEntry, group: FailureGroup) -> None:
+        self.progress.begin(f"shrinking {group.title}")
+        templates = {run.cell: run for run in self.planned}
+        new_run = further_run(templates[entry.cell], self.store.entries, self.planned)
+        match find_short_schedule(RunFolder(self.store.folder / str(entry.run)), group, new_run, self.progress):
+            case str() as reason:
+                self.progress.echo(f"{group.title} was not shrunk: {reason}")
+                record_shrink_error(self.store.folder, entry, reason)
+            case shrunk:
+                self.progress.echo(f"shrunk {group.title} to {shrunk.schedule}")
+                self.store.add(shrunk)
+
+
+def _real_run_to_shrink(group: FailureGroup, result: NightlyResult) -> JournalEntry | None:
+    failing = [entry for entry in result.runs if entry.shows(group) and not entry.build_failed]
+    if any(entry.simulated or entry.replays(group) for entry in failing):
+        return None  # a simulation repeats exactly, and a replay already has a short schedule
+    # `shrink` preserves only the first failure of a run, so it needs a stored run in which this failure is first.
+    return next((entry for entry in failing if entry.run and group.matches(entry.groups[0])), None)
 
 
 def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list[PlannedRun]:
@@ -110,54 +167,6 @@ def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list
     return [replace(run, source_error=errors.get((run.tested.build, run.source), run.source_error)) for run in planned]
 
 
-def _replay_short_schedules(
-    store: NightlyStore,
-    earlier: Sequence[NightlyResult],
-    planned: Sequence[PlannedRun],
-    scheduler: Scheduler,
-    progress: BatchProgress,
-) -> None:
-    """Replays each known short schedule until it fails, or has passed often enough to rule out chance."""
-    for template, schedule in short_schedules(earlier, planned):
-        progress.begin(f"replaying {schedule.group.title}")
-        needed = clean_runs_needed(schedule.failed, schedule.runs)
-        for _ in range(2 * needed):  # some replays may be inconclusive
-            replays = [entry for entry in store.entries if entry.replays(schedule.group)]
-            is_decided = any(entry.shows(schedule.group) or entry.outcome is Outcome.HARNESS for entry in replays)
-            if is_decided or sum(entry.could_show(schedule.group) for entry in replays) >= needed:
-                break
-            scheduler.run([replay_of(further_run(template, store.entries, planned), schedule)])
-
-
-def _find_short_schedules(
-    store: NightlyStore,
-    earlier: Sequence[NightlyResult],
-    planned: Sequence[PlannedRun],
-    settings: Settings,
-    progress: BatchProgress,
-) -> None:
-    """Shrinks each unexpected failure on real nodes, unless a replay of its short schedule has just shown it."""
-    result, templates = read_result(store.folder), {run.cell: run for run in planned}
-    for failure in compare_results(result, earlier, settings.expected).failures:
-        group = failure.group
-        failing = [entry for entry in result.runs if entry.shows(group) and not entry.build_failed]
-        # A simulation repeats exactly, and a replay already has a short schedule.
-        is_reproducible = any(each.simulated or each.replays(group) for each in failing)
-        if failure.expected or is_reproducible or progress.should_stop():
-            continue
-        # `shrink` preserves only the first failure of a run, so it needs a stored run in which this one is first.
-        if entry := next((each for each in failing if each.run and group.matches(each.groups[0])), None):
-            progress.begin(f"shrinking {group.title}")
-            run = further_run(templates[entry.cell], store.entries, planned)
-            shrunk = find_short_schedule(RunFolder(store.folder / str(entry.run)), group, run, progress)
-            if isinstance(shrunk, str):  # the reason why there is no short schedule
-                progress.echo(f"{group.title} was not shrunk: {shrunk}")
-                record_shrink_error(store.folder, entry, shrunk)
-            else:
-                progress.echo(f"shrunk {group.title} to {shrunk.schedule}")
-                store.add(shrunk)
-
-
 def plan_replays(
     result: NightlyResult, earlier: Sequence[NightlyResult], planned: Sequence[PlannedRun]
 ) -> list[PlannedRun]:
@@ -165,7 +174,7 @@ def plan_replays(
     seeds = []
     for period in absent_periods(result, earlier):
         seeds += _failing_seeds(period, planned)[:MAX_REPLAYS]
-    return [*_further_runs(seeds, result, planned)]
+    return [*_runs_for_seeds(seeds, result, planned)]
 
 
 def short_schedules(
@@ -199,16 +208,16 @@ def plan_confirmations(
     needed: Counter[str] = Counter()
     for period in absent_periods(result, earlier):
         cells = Counter(cell for cell, _ in _failing_seeds(period, planned))
-        if cells and period.clean and period.runs_missing <= MAX_SEEDS:
+        if cells and period.clean and 0 < period.runs_missing <= MAX_SEEDS:
             likeliest = max(cells, key=lambda cell: cells[cell])
-            needed |= {likeliest: period.runs_missing}  # a union of Counters keeps the larger count
+            needed[likeliest] = max(needed[likeliest], period.runs_missing)
     # The count of runs so far makes a resumed session continue with other seeds.
     seeds = (
         (cell, seed_of(f"{cell}/confirm/{nightly_seed}/{len(result.runs)}", number, nightly_seed))
         for cell, count in needed.items()
         for number in range(count)
     )
-    return [*_further_runs(seeds, result, planned)]
+    return [*_runs_for_seeds(seeds, result, planned)]
 
 
 def _failing_seeds(period: FailurePeriod, planned: Sequence[PlannedRun]) -> list[tuple[str, int]]:
@@ -220,7 +229,7 @@ def _failing_seeds(period: FailurePeriod, planned: Sequence[PlannedRun]) -> list
     return [*dict.fromkeys((run.cell, run.seed) for run in failing)]
 
 
-def _further_runs(
+def _runs_for_seeds(
     seeds: Iterable[tuple[str, int]], result: NightlyResult, planned: Sequence[PlannedRun]
 ) -> Iterator[PlannedRun]:
     """Yields a run for each cell and seed that has not run yet, numbered after all other runs of its cell."""

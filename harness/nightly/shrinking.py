@@ -60,11 +60,12 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     shutil.rmtree(target.path, ignore_errors=True)  # a killed session may have left part of it
     minutes = min(MAX_MINUTES_PER_RUN, progress.time_left_s() / 60)
     child = _run_shrink(RunFolder(folder / entry.run), target, minutes, progress)
-    remaining = failure_groups(target.run(), target.verdict() or {}) if child.exit_code == 0 else []
-    lost = [group for group in entry.groups if not any(map(group.matches, remaining))]
-    if lost:
-        reason = _why_not_shrunk(child) if child.exit_code != 0 else "the shrunk run lacks one of its failures"
-        return msgspec.structs.replace(entry, shrink_error=reason)
+    if child.exit_code != 0:
+        return msgspec.structs.replace(entry, shrink_error=_why_not_shrunk(child))
+    shrunk_groups = failure_groups(target.run(), target.verdict() or {})
+    for original in entry.groups:
+        if not any(original.matches(group) for group in shrunk_groups):
+            return msgspec.structs.replace(entry, shrink_error="the shrunk run lacks one of its failures")
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
     size = str(ScenarioSize(**response["after"]))
     return msgspec.structs.replace(entry, run=f"{FOLDER}/{target.name}", command=response["command"], shrunk_size=size)
@@ -84,14 +85,15 @@ def _run_shrink(source: RunFolder, target: RunFolder, minutes: float, progress: 
 def find_short_schedule(
     source: RunFolder, group: FailureGroup, run: PlannedRun, progress: BatchProgress
 ) -> JournalEntry | str:
-    """Shrinks a run on real nodes into the directory of `run`, and returns its entry if the result fails repeatably.
+    """Shrinks `source`, a run on real nodes with the failure `group`, and stores the result as the new `run`.
 
-    Otherwise it returns the reason. Half of the remaining time is left for bisection."""
+    Returns the new run's entry, or a sentence that says why no schedule fails repeatably."""
     is_from_search = bool(group.primary.trigger)
     if is_from_search and main_failure(source).symptom != group.primary.symptom:
         return "`raftstorm shrink` would keep another failure, which its run names first"
     target = RunFolder(run.folder)
-    child = _run_shrink(source, target, min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60), progress)
+    minutes = min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60)  # the other half is left for bisection
+    child = _run_shrink(source, target, minutes, progress)
     if child.exit_code != 0:
         return _why_not_shrunk(child)
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
@@ -126,13 +128,13 @@ def record_shrink_error(folder: Path, entry: JournalEntry, reason: str) -> None:
 
 def options_of(shrunk: RunFolder, run: PlannedRun) -> dict[str, Any]:
     """Returns the seed of a shrunk run, and its options that differ from those of a cell's run."""
-    of_cell = run.experiment.stored_options()
+    cell_options = run.experiment.stored_options()
     options = msgspec.convert(shrunk.run()["options"], Experiment).stored_options()
-    changed = {name: value for name, value in options.items() if value != of_cell[name]}
-    return _schedule_options(changed) | {"seed": options["seed"]}
+    changed = {name: value for name, value in options.items() if value != cell_options[name]}
+    return _allowed_in_schedule(changed) | {"seed": options["seed"]}
 
 
-def _schedule_options(options: dict[str, Any]) -> dict[str, Any]:
+def _allowed_in_schedule(options: dict[str, Any]) -> dict[str, Any]:
     """Leaves out the options that name code or hosts, since a journal may come from anywhere."""
     left_out = CELL_OPTIONS | explicit_options(options).keys()
     return {name: value for name, value in options.items() if name in OPTIONS and name not in left_out}
@@ -144,6 +146,6 @@ def replay_of(run: PlannedRun, schedule: ShortSchedule) -> PlannedRun:
     if schedule.text:
         make_folder(file.parent)
         write_atomically(file, schedule.text.encode())
-    options = msgspec.to_builtins(run.experiment) | _schedule_options(schedule.options)
+    options = msgspec.to_builtins(run.experiment) | _allowed_in_schedule(schedule.options)
     options["schedule"] = str(file) if schedule.text else None
     return replace(run, experiment=msgspec.convert(options, Experiment), schedule=schedule, search=None)

@@ -46,9 +46,12 @@ def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure])
     try:
         shutil.rmtree(folder / FOLDER, ignore_errors=True)
         for run, files, extends_copy in _by_priority(result, failures):
+            if extends_copy and run not in copies:
+                continue  # the run's first part did not fit
+            if not extends_copy and run in copies:
+                continue  # the run was copied for an earlier reason
             size = sum(file.stat().st_size for file in files)
-            applies = (run in copies) if extends_copy else (run not in copies)
-            if not applies or not files or size > bytes_left:
+            if not files or size > bytes_left:
                 continue
             bytes_left -= size
             copies[run] = f"{FOLDER}/{Path(run).name}"
@@ -59,25 +62,18 @@ def collect_artifacts(result: NightlyResult, failures: Sequence[CurrentFailure])
     return copies
 
 
-def main_file(folder: Path, run: str) -> str | None:
-    """Returns a run's report, or the log that explains why it has none, relative to `folder`."""
-    logs = sorted((folder / run).glob("nodes/*/*.log"), key=lambda path: (path.stat().st_size == 0, path))  # empty last
-    candidates = logs if logs and not (folder / run / "verdict.json").exists() else [folder / run / REPORT]
-    return next((path.relative_to(folder).as_posix() for path in candidates if path.is_file()), None)
-
-
-def portable_path(path: Path) -> Path:
-    """Makes a path relative to the working directory if possible, so that it is valid in a downloaded artifact."""
-    return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
-
-
-def repeat_command(run: Path) -> str:
-    """Returns the command that repeats a run. A reduced schedule is run anew, since a replay would end early."""
-    return command_for("run", run / REPRODUCER) if (run / REPRODUCER).exists() else replay_command(run)
-
-
 def _by_priority(result: NightlyResult, failures: Sequence[CurrentFailure]) -> Iterator[_Part]:
-    folder = result.folder
+    yield from _parts_of_failing_runs(result.folder, failures)
+    failing_runs = {run for failure in failures for run in failure.runs}
+    for expected in result.reproductions():
+        if expected.run and expected.run not in failing_runs:
+            yield _Part(expected.run, _report_of(result.folder, expected.run))
+    last_inconclusive = {entry.cell: entry.run for entry in result.runs if entry.run and not entry.has_verdict}
+    for run in last_inconclusive.values():
+        yield _Part(run, [*run_files(result.folder, run)])
+
+
+def _parts_of_failing_runs(folder: Path, failures: Sequence[CurrentFailure]) -> Iterator[_Part]:
     examples = {failure.runs[0]: [*run_files(folder, failure.runs[0])] for failure in failures if failure.runs}
     for run, files in examples.items():
         yield _Part(run, [file for file in files if file.name in REPLAY_FILES])
@@ -88,17 +84,10 @@ def _by_priority(result: NightlyResult, failures: Sequence[CurrentFailure]) -> I
     for run in _further_runs(failures):
         yield _Part(run, [file for file in run_files(folder, run) if file.name != REPORT])
         yield _Part(run, _report_of(folder, run), extends_copy=True)
-    replayable = {run for failure in failures for run in failure.runs}  # these need more than a report
-    for reproduction in result.reproductions():
-        if reproduction.run and reproduction.run not in replayable:
-            yield _Part(reproduction.run, _report_of(folder, reproduction.run))
-    last_inconclusive = {each.cell: each.run for each in result.runs if each.run and not each.has_verdict}
-    for run in last_inconclusive.values():
-        yield _Part(run, [*run_files(folder, run)])
 
 
 def _further_runs(failures: Sequence[CurrentFailure]) -> list[str]:
-    """Returns the runs that are no failure's first example. The failures take turns."""
+    """Returns the second run of every failure, then the third, and so on, without repeating a run."""
     examples = {failure.runs[0] for failure in failures if failure.runs}
     rounds = zip_longest(*(failure.runs[1:] for failure in failures))
     return list(dict.fromkeys(run for run in chain.from_iterable(rounds) if run and run not in examples))
@@ -123,3 +112,22 @@ def link_or_copy(source: Path, target: Path) -> None:
         os.link(source, target)
     except OSError:  # some file systems have no hard links
         shutil.copy2(source, target)
+
+
+def main_file(folder: Path, run: str) -> str | None:
+    """Returns a run's report, or the log that explains why it has none, relative to `folder`."""
+    file = folder / run / REPORT
+    logs = sorted(path for path in (folder / run).glob("nodes/*/*.log") if path.is_file())
+    if logs and not (folder / run / "verdict.json").exists():
+        file = next((log for log in logs if log.stat().st_size > 0), logs[0])
+    return file.relative_to(folder).as_posix() if file.is_file() else None
+
+
+def portable_path(path: Path) -> Path:
+    """Makes a path relative to the working directory if possible, so that it is valid in a downloaded artifact."""
+    return path.relative_to(Path.cwd()) if path.is_relative_to(Path.cwd()) else path
+
+
+def repeat_command(run: Path) -> str:
+    """Returns the command that repeats a run. A reduced schedule is run anew, since a replay would end early."""
+    return command_for("run", run / REPRODUCER) if (run / REPRODUCER).exists() else replay_command(run)

@@ -9,8 +9,7 @@ itself, and what it has stored takes precedence over what its few kept runs woul
 A `Failure` is one symptom, and a `FailureGroup` the symptoms of one run that belong together. failure_signature.py
 defines both, and how they are compared. Only a failure that a search has found has a `trigger`.
 
-`earlier` always holds the earlier results, and `past` their distinct conclusive runs. A *short schedule* is the
-schedule to which a failure on real nodes was reduced, and which later nights replay.
+A *short schedule* is the schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
 
 from __future__ import annotations
@@ -145,10 +144,13 @@ def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
     a deliberate bug, which shows that the checks can fail.
     """
     groups = groups_in(result.conclusive)
-    invalid = (run for run in result.runs if run.outcome is Outcome.INVALID)
-    unexplained = any(not (run.failures or run.expected or run.tolerated) for run in invalid)
-    if unexplained or {*groups} - expected_groups(groups, expected):
+    unexpected_groups = set(groups) - expected_groups(groups, expected)
+    if unexpected_groups:
         return Verdict.INVALID
+    for run in result.runs:
+        names_its_failure = run.failures or run.expected or run.tolerated
+        if run.outcome is Outcome.INVALID and not names_its_failure:
+            return Verdict.INVALID
     return Verdict.UNKNOWN if result.coverage_gaps() else Verdict.VALID
 
 
@@ -159,25 +161,29 @@ def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
 
 def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
     """Classifies the failures of `current`. The `earlier` results are in chronological order."""
-    now = current.conclusive
-    past = distinct_runs(run for result in earlier for run in result.conclusive)
-    groups = groups_in(now)
-    expected_by_cells = [group for run in now for group in restore_groups(run.expected) + restore_groups(run.tolerated)]
-    expected_now = expected_groups(groups, expected)
-    expected_signatures = {group.primary for group in expected_now}
-    merged = merge_by_first_bad_commit(groups, [*earlier, current], expected_now)
-    failures = [
-        _current_failure(group, current, earlier, past, group.primary in expected_signatures) for group in merged
-    ]
+    past_runs = distinct_runs(run for result in earlier for run in result.conclusive)
+    groups = groups_in(current.conclusive)
+    expected_tonight = expected_groups(groups, expected)
+    failures = []
+    for merged in merge_by_first_bad_commit(groups, [*earlier, current], expected_tonight):
+        is_expected = any(group.primary == merged.primary for group in expected_tonight)
+        failures.append(_current_failure(merged, current, earlier, past_runs, is_expected))
     periods = absent_periods(current, earlier, expected)
     absent = [_absent_failure(period, expected) for period in periods if period.clean]
     return Comparison(
-        sorted(failures, key=_urgency),
-        sorted(absent, key=lambda each: (each.more, each.failure)),
-        confirmed_regressions(current, earlier),
-        [pattern for pattern in expected if not expected_groups([*groups, *expected_by_cells], [pattern])],
-        display_names((run.tested.system, run.tested.name) for run in [*past, *current.runs]),
+        failures=sorted(failures, key=_urgency),
+        absent=sorted(absent, key=lambda each: (each.more, each.failure)),
+        regressions=confirmed_regressions(current, earlier),
+        unmatched=_unmatched_patterns(expected, groups, current.conclusive),
+        system_names=display_names((run.tested.system, run.tested.name) for run in [*past_runs, *current.runs]),
     )
+
+
+def _unmatched_patterns(patterns: Sequence[str], groups: list[FailureGroup], runs: Sequence[JournalEntry]) -> list[str]:
+    expected_by_cells = []
+    for run in runs:
+        expected_by_cells += restore_groups(run.expected) + restore_groups(run.tolerated)
+    return [pattern for pattern in patterns if not expected_groups(groups + expected_by_cells, [pattern])]
 
 
 class _Urgency(NamedTuple):
@@ -186,63 +192,48 @@ class _Urgency(NamedTuple):
     is_expected: bool
     status: int
     lacks_schedule: bool
-    """True for a search's bug that was not reduced to a schedule."""
     severity: Severity | tuple[()]
-    frequency: tuple[float] | tuple[float, Failure]
-    """The negated failure rate, with the signature to break ties. The bugs of a search keep their own order."""
+    negated_rate: float = 0.0
+    signature: tuple[Failure, ...] = ()
 
 
 def _urgency(failure: CurrentFailure) -> _Urgency:
-    return _Urgency(
+    is_from_search = bool(failure.trigger)
+    urgency = _Urgency(
         is_expected=failure.expected,
         status=list(Status).index(failure.status),
-        lacks_schedule=bool(failure.trigger) and failure.shrunk_size is None,
+        lacks_schedule=is_from_search and failure.shrunk_size is None,
         severity=failure.severity or (),
-        frequency=(0.0,) if failure.trigger else (-failure.seen / failure.of, failure.failure),
     )
-
-
-def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
-    """Maps each circumstance under which these runs showed a failure to the first such run that was stored."""
-    runs: dict[str, str | None] = {}
-    for run in failing:
-        for symptom, circumstance in run.circumstances:
-            if symptom.pattern == group.primary.pattern and group.includes(symptom):
-                runs[circumstance] = runs.get(circumstance) or run.run
-    return runs
-
-
-def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
-    """Returns the narrowest `expected` patterns that cover a failure under these circumstances."""
-    if NO_FAULT in circumstances:  # what needs no fault also occurs with one, so the pattern cannot be narrowed
-        return [narrowest_pattern(failure, "")]
-    return [narrowest_pattern(failure, circumstance) for circumstance in circumstances]
+    if is_from_search:  # ties keep the order in which the search ranked its bugs
+        return urgency
+    return urgency._replace(negated_rate=-failure.seen / failure.of, signature=(failure.failure,))
 
 
 def _current_failure(
     group: FailureGroup,
     current: NightlyResult,
     earlier: Sequence[NightlyResult],
-    past: Sequence[JournalEntry],
+    past_runs: Sequence[JournalEntry],
     expected: bool,
 ) -> CurrentFailure:
-    relevant_past = [run for run in past if run.could_show(group)]
-    failing = [run for run in current.conclusive if any(map(group.is_same, run.groups))]
+    relevant_past = [run for run in past_runs if run.could_show(group)]
+    failing = _failing_runs(group, current.conclusive)
     examples = _examples(group, failing)
     example, example_group = examples[0]
     cells = tuple(dict.fromkeys(run.cell for run in failing))
-    counted = _counted_runs(current.conclusive, failing, cells)
+    seen, total = _count_failing_runs(group, [run for run in current.conclusive if run.cell in cells])
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
-    status, first = _classify(group, failing, _comparable(current, earlier), relevant_past)
+    status, first = _classify(group, failing, _comparable_nights(current, earlier), relevant_past)
     failure = CurrentFailure(
         status=Status.KNOWN if expected else status,
         failure=group.primary,
         evidence=group.evidence,
         expected=expected,
         cells=cells,
-        seen=sum(any(map(group.is_same, run.groups)) for run in counted),
-        of=len(counted),
+        seen=seen,
+        of=total,
         first_seen=first.ended,
         since=first.tested,
         before=_previous_revision(first, relevant_past),
@@ -295,32 +286,52 @@ def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tupl
     return [(run, own) for run in runs for own in run.groups if own.primary.group_key == key]
 
 
-def _counted_runs(
-    runs: Sequence[JournalEntry], failing: Sequence[JournalEntry], cells: Collection[str]
-) -> list[JournalEntry]:
-    """Returns the runs over which a failure's rate is counted.
+def _failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> list[JournalEntry]:
+    return [run for run in runs if any(group.is_same(run_group) for run_group in run.groups)]
 
-    A short schedule fails more often than the cell's own runs, so its replays count only if nothing else failed."""
-    only_replays_failed = all(run.schedule is not None for run in failing)
-    return [run for run in runs if run.cell in cells and (only_replays_failed or run.schedule is None)]
+
+def _count_failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> tuple[int, int]:
+    """Returns how many runs showed a failure, and out of how many.
+
+    A short schedule fails more often than regular runs, so its replays count only if no regular run failed."""
+    regular_runs = [run for run in runs if run.schedule is None]
+    counted_runs = regular_runs if _failing_runs(group, regular_runs) else runs
+    return len(_failing_runs(group, counted_runs)), len(counted_runs)
+
+
+def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
+    """Maps each circumstance under which these runs showed a failure to the first such run that was stored."""
+    runs: dict[str, str | None] = {}
+    for run in failing:
+        for symptom, circumstance in run.circumstances:
+            if symptom.pattern == group.primary.pattern and group.includes(symptom):
+                runs[circumstance] = runs.get(circumstance) or run.run
+    return runs
+
+
+def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
+    """Returns the narrowest `expected` patterns that cover a failure under these circumstances."""
+    if NO_FAULT in circumstances:  # what needs no fault also occurs with one, so the pattern cannot be narrowed
+        return [narrowest_pattern(failure, "")]
+    return [narrowest_pattern(failure, circumstance) for circumstance in circumstances]
 
 
 def _classify(
     group: FailureGroup,
     failing: Sequence[JournalEntry],
     nights: Sequence[Sequence[JournalEntry]],
-    past: Sequence[JournalEntry],
+    past_runs: Sequence[JournalEntry],
 ) -> tuple[Status, JournalEntry]:
     """Returns the status of a failure and the run in which it appeared.
 
-    `failing` has the current runs that show it, and `nights` the runs of each earlier result (`_comparable`)."""
-    first = next((run for run in past if run.shows(group)), None)
-    past_circumstances = _circumstances(group, past)
+    `failing` has the current runs that show it, and `nights` the runs of each earlier result."""
+    first = next((run for run in past_runs if run.shows(group)), None)
+    past_circumstances = _circumstances(group, past_runs)
     always_needed_fault = past_circumstances and NO_FAULT not in past_circumstances
     # The same symptom without any fault is another bug.
     is_new_without_fault = always_needed_fault and NO_FAULT in _circumstances(group, failing)
     if first is None or is_new_without_fault:
-        return _classify_first_occurrence(failing, past)
+        return _classify_first_occurrence(failing, past_runs)
     if (period := latest_period(group, nights)) is None:  # it occurred in cells that no longer run
         return Status.KNOWN, first
     returned = period.returns_in(failing)
@@ -328,11 +339,11 @@ def _classify(
 
 
 def _classify_first_occurrence(
-    failing: Sequence[JournalEntry], past: Sequence[JournalEntry]
+    failing: Sequence[JournalEntry], past_runs: Sequence[JournalEntry]
 ) -> tuple[Status, JournalEntry]:
     """Classifies a failure that has not occurred before. It is NEW only if the version is known to have changed."""
     cells = {run.cell for run in failing}
-    baseline = [run for run in past if run.cell in cells]
+    baseline = [run for run in past_runs if run.cell in cells]
     if not baseline:
         return Status.FOUND, failing[0]
     old_versions = version_keys(baseline) - {None}  # None is the key of an unknown version
@@ -341,9 +352,9 @@ def _classify_first_occurrence(
     return (Status.NEW, changed[0]) if changed and old_versions else (Status.RARE, failing[0])
 
 
-def _previous_revision(first: JournalEntry, past: Sequence[JournalEntry]) -> Revision | None:
+def _previous_revision(first: JournalEntry, past_runs: Sequence[JournalEntry]) -> Revision | None:
     """Returns the revision that the same cell tested before the run `first`, if it was a different one."""
-    before = past[: past.index(first)] if first in past else past
+    before = past_runs[: past_runs.index(first)] if first in past_runs else past_runs
     previous = next((run.tested for run in reversed(before) if run.cell == first.cell), None)
     return None if previous is None or version_key(previous) == version_key(first.tested) else previous
 
@@ -352,10 +363,13 @@ def absent_periods(
     current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str] = ()
 ) -> Iterator[FailurePeriod]:
     """Yields the earlier failures that have not recurred in `current`, except those already reported as gone."""
-    nights, present = _comparable(current, earlier), groups_in(current.conclusive)
-    groups = groups_in(run for night in nights for run in night)
-    for group in merge_by_first_bad_commit(groups, earlier, expected_groups(groups, expected)):
-        period = None if any(map(group.matches, present)) else latest_period(group, nights)
+    nights = _comparable_nights(current, earlier)
+    earlier_groups = groups_in(run for night in nights for run in night)
+    current_groups = groups_in(current.conclusive)
+    for group in merge_by_first_bad_commit(earlier_groups, earlier, expected_groups(earlier_groups, expected)):
+        if any(group.matches(current_group) for current_group in current_groups):
+            continue
+        period = latest_period(group, nights)
         if period is not None and period.runs_missing:
             cells = {run.cell for run in period.failing}
             period.add_clean_night([run for run in current.runs if run.cell in cells and run.could_show(group)])
@@ -375,7 +389,7 @@ def _absent_failure(period: FailurePeriod, expected: Sequence[str]) -> AbsentFai
     )
 
 
-def _comparable(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[JournalEntry]]:
+def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[JournalEntry]]:
     """Returns the runs of each earlier result whose cells ran again, with the same system."""
     cells = {(run.cell, run.tested.system) for run in current.conclusive}
     return [[run for run in result.conclusive if (run.cell, run.tested.system) in cells] for result in earlier]
@@ -404,21 +418,25 @@ def merge_by_first_bad_commit(
     groups: Sequence[FailureGroup], results: Sequence[NightlyResult], expected: Container[FailureGroup]
 ) -> list[FailureGroup]:
     """Merges the failures that have the same first bad commit, but never an expected with an unexpected one."""
-    bisected = [step for result in results for step in result.bisections]
-    by_commit: dict[Hashable, list[FailureGroup]] = {}
+    by_cause: dict[Hashable, list[FailureGroup]] = {}
     for group in groups:
-        step, primary = latest_bisection(group, results), group.primary
-        # A finished bisection has no candidates if the failure is older than its range.
-        commit = step.bad if step is not None and step.is_finished and step.candidates else None
-        # A failure without a first bad commit is its own key, and so stays alone.
-        key = group if commit is None else (commit, primary.system, primary.pattern, group in expected)
-        by_commit.setdefault(key, []).append(group)
+        bisection = latest_bisection(group, results)
+        cause: Hashable = group  # without a first bad commit, the failure stays alone
+        if bisection is not None and bisection.found_first_bad_commit:
+            cause = (bisection.bad, group.primary.system, group.primary.pattern, group in expected)
+        by_cause.setdefault(cause, []).append(group)
+    steps = [step for result in results for step in result.bisections]
+    return [_merge_under_best_name(same_cause, steps) for same_cause in by_cause.values()]
 
-    def precedence(group: FailureGroup) -> tuple[bool, bool, int]:
-        """Orders the failures of one commit. The first gives its name to the merged failure.
 
-        A violated invariant is preferred, and a stall is avoided. The order of bisection keeps the name stable."""
-        order = next(index for index, step in enumerate(bisected) if _is_about(step, group))
-        return not group.primary.rule, is_stall(group.primary), order
+def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:
+    """A violated invariant is the best name, and a stall the worst. The order of bisection keeps the name stable."""
+    if len(groups) == 1:
+        return groups[0]
 
-    return [same[0] if len(same) == 1 else combine_groups(sorted(same, key=precedence)) for same in by_commit.values()]
+    def best_first(group: FailureGroup) -> tuple[bool, bool, int]:
+        violates_invariant = bool(group.primary.rule)
+        first_step = next(index for index, step in enumerate(steps) if _is_about(step, group))
+        return not violates_invariant, is_stall(group.primary), first_step
+
+    return combine_groups(sorted(groups, key=best_first))

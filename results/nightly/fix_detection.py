@@ -1,7 +1,7 @@
 """Decides whether a failure that no longer occurs has been fixed or is absent by chance.
 
 A *clean* run tests a version that has not shown the failure, and does not show it either. The failure counts as fixed
-once there are more clean runs than its earlier rate could explain. Besides a cell's own runs, a night may replay the
+once there are more clean runs than its earlier rate could explain. Besides its *regular* runs, a night may replay the
 *short schedule* to which a failure on real nodes was reduced. Those replays fail more often, so they are counted apart.
 """
 
@@ -54,30 +54,33 @@ class FailurePeriod:
 
     @property
     def evidence(self) -> Evidence:
-        """The evidence from the cells' own runs or from the short schedule, whichever is closer to proving a fix."""
+        """The evidence from the regular runs or from the short schedule, whichever is closer to proving a fix."""
         clean_replays = sum(run.replays(self.group) for run in self.clean)
-        seen, total = self._count_own_runs()
-        sources = [Evidence(seen, total, clean=len(distinct_runs(self.clean)) - clean_replays)]
-        if (schedule := self.schedule) is not None:
-            sources.append(Evidence(schedule.failed, schedule.runs, clean=clean_replays))
-        with_failures = [source for source in sources if source.seen]  # only these have a rate to compare with
-        return min(with_failures or sources, key=lambda source: source.runs_missing)
+        seen, total = self._count_regular_runs()
+        regular = Evidence(seen, total, clean=len(distinct_runs(self.clean)) - clean_replays)
+        schedule = self.schedule
+        if schedule is None:
+            return regular
+        replays = Evidence(schedule.failed, schedule.runs, clean=clean_replays)
+        if regular.seen and not replays.seen:  # runs that never failed have no rate to compare with
+            return regular
+        if replays.seen and not regular.seen:
+            return replays
+        return min(regular, replays, key=lambda evidence: evidence.runs_missing)
 
-    def _count_own_runs(self) -> tuple[int, int]:
-        """Returns how many of the affected runs failed, and how many there are, without those of the short schedule.
+    def _count_regular_runs(self) -> tuple[int, int]:
+        """Returns how many of the affected regular runs failed, and how many there are.
 
         A simulated seed counts once. Repeating the seeds that failed would otherwise raise the failure rate, and so
         too few clean runs would seem to prove a fix."""
-        trials: set[Hashable] = set()
-        failed: set[Hashable] = set()
-        for index, run in enumerate(self.affected):
-            if run.replays(self.group):
-                continue
-            trial = (run.cell, run.seed) if run.simulated else index
-            trials.add(trial)
-            if run.shows(self.group):
-                failed.add(trial)
-        return len(failed), len(trials)
+
+        def count(runs: Sequence[JournalEntry]) -> int:
+            regular_runs = [run for run in runs if not run.replays(self.group)]
+            simulated_seeds = {(run.cell, run.seed) for run in regular_runs if run.simulated}
+            real_runs = [run for run in regular_runs if not run.simulated]
+            return len(simulated_seeds) + len(real_runs)
+
+        return count(self.failing), count(self.affected)
 
     @property
     def runs_missing(self) -> int:

@@ -79,24 +79,21 @@ def _trends(results: Sequence[NightlyResult]) -> dict[str, list[list[TrendPoint]
 
 
 def _trend(
-    results: Sequence[NightlyResult], runs: Sequence[Sequence[JournalEntry]], metric: str, scale: float
+    results: Sequence[NightlyResult], runs_per_night: Sequence[Sequence[JournalEntry]], metric: str, scale: float
 ) -> list[TrendPoint]:
     """Plots the median of a metric for one matrix cell across nightly runs.
 
     The y axis starts at zero to avoid exaggerating noise.
     """
     medians = {}
-    for index, entries in enumerate(runs):
+    for index, entries in enumerate(runs_per_night):
         if values := [run.figures[metric] for run in entries if run.has_verdict and metric in run.figures]:
             medians[index] = scale * median(values)
-    top = max(medians.values(), default=0) or 1
-    last = len(results) - 1
-    return [
-        TrendPoint(
-            round(CHART_WIDTH * (index / last if last else 1), 1),
-            round(CHART_HEIGHT * (1 - value / top), 1),
-            value,
-            results[index],
-        )
-        for index, value in medians.items()
-    ]
+    top_ms = max(medians.values(), default=0) or 1
+    points = []
+    for index, value_ms in medians.items():
+        share_of_width = index / (len(results) - 1) if len(results) > 1 else 1
+        x = round(CHART_WIDTH * share_of_width, 1)
+        y = round(CHART_HEIGHT * (1 - value_ms / top_ms), 1)  # in SVG, y grows downwards
+        points.append(TrendPoint(x, y, value_ms, results[index]))
+    return points

@@ -93,20 +93,17 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def group(self) -> FailureGroup:
-        return FailureGroup((ObservedFailure(replace(self.specific or self.failure, trigger=self.trigger), ""),))
+        target_symptom = replace(self.specific or self.failure, trigger=self.trigger)
+        return FailureGroup((ObservedFailure(target_symptom, text=""),))
 
     @property
     def produced(self) -> set[tuple[str, ...]]:
-        """The symptom for which it was reduced, and those that at least half of its runs have shown.
-
-        Two different anomalies in one workload suggest that the faults set off two bugs. Then only the symptom for
-        which it was reduced counts."""
-        usual = [each for each, share in self.symptoms if share >= 1 / 2]
-        anomalies = {(each.workload, each.symptom) for each in usual if each.workload and each.kind != UNCLASSIFIED}
-        workloads = {workload for workload, _ in anomalies}
-        if len(anomalies) > len(workloads):
-            return {self.group.primary.symptom}
-        return {self.group.primary.symptom, *(each.symptom for each in usual)}
+        """The symptoms of the schedule's bug: the target of the reduction, and any that half of its runs showed."""
+        target = {self.group.primary.symptom}
+        frequent = [failure for failure, share in self.symptoms if share >= 1 / 2]
+        if _has_two_anomalies_in_one_workload(frequent):  # the faults probably set off a second bug
+            return target
+        return target | {failure.symptom for failure in frequent}
 
     def of_system(self, system: str) -> ShortSchedule:
         """Returns a copy whose signatures name this system. A night needs the name, and a search leaves it empty."""
@@ -120,6 +117,14 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
         if not self.runs:
             return f"{self.size}; its rate was not measured"
         return f"{self.size}; fails in {self.failed} of {plural(self.runs, 'run')}"
+
+
+def _has_two_anomalies_in_one_workload(failures: Iterable[Failure]) -> bool:
+    by_workload: dict[str, set[tuple[str, ...]]] = {}
+    for failure in failures:
+        if failure.workload and failure.kind != UNCLASSIFIED:
+            by_workload.setdefault(failure.workload, set()).add(failure.symptom)
+    return any(len(symptoms) > 1 for symptoms in by_workload.values())
 
 
 class SearchFinding(msgspec.Struct, frozen=True):
@@ -198,23 +203,25 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
         """Returns True if the run has this failure.
 
         The run may have stored it without an `expected` pattern, because the user may have added that later."""
-        patterns = ("", group.primary.pattern)
-        return bool(self.failures) and any(own.primary.pattern in patterns for own in self.groups if group.matches(own))
+        if not self.failures:
+            return False
+        stored_patterns = {stored.primary.pattern for stored in self.groups if group.matches(stored)}
+        return group.primary.pattern in stored_patterns or "" in stored_patterns
 
     def replays(self, group: FailureGroup) -> bool:
         """Returns True if this run replayed the short schedule of the given failure."""
         return self.schedule is not None and group.matches(self.schedule.group)
 
     def could_show(self, group: FailureGroup) -> bool:
-        """Returns True if this run could have revealed the given failure.
-
-        A run whose system did not start can reveal only that failure. A run that recorded the failure as
-        expected or tolerated does not count either, because it would pass for evidence that the failure is gone.
-        """
-        set_aside = [*restore_groups(self.expected), *restore_groups(self.tolerated)]
-        if any(map(group.matches, set_aside)):
+        """Returns True if this run counts as evidence of whether the given failure exists."""
+        if not self.has_verdict:
             return False
-        return self.has_verdict and (not self.build_failed or self.shows(group))
+        expected_by_cell = restore_groups(self.expected) + restore_groups(self.tolerated)
+        if any(group.matches(expected) for expected in expected_by_cell):
+            return False  # the failure is not among `failures`, so the run would pass for evidence that it is gone
+        if self.build_failed:
+            return self.shows(group)  # a system that did not start can reveal nothing else
+        return True
 
 
 class Bisection(msgspec.Struct, frozen=True, kw_only=True):
@@ -224,8 +231,7 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
     good: str
     bad: str
     candidates: int
-    """The number of commits in good..bad. Once `confirmed`, 1 means that `bad` is the first bad commit, and 0
-    that the failure also occurs at `good`."""
+    """The number of commits in good..bad. It is 0 if the failure turns out to occur at `good` too."""
     subject: str
     """The first line of the commit message of `bad`."""
     seeds: int
@@ -247,6 +253,10 @@ class Bisection(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def is_finished(self) -> bool:
         return self.confirmed and self.candidates <= 1
+
+    @property
+    def found_first_bad_commit(self) -> bool:
+        return self.confirmed and self.candidates == 1
 
 
 def is_conclusive(conclusive_runs: int, total_runs: int, min_share: float = 0.5) -> bool:

@@ -10,7 +10,6 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
-from itertools import chain
 from pathlib import Path
 from typing import Any, Final
 
@@ -55,9 +54,9 @@ def write_outputs(
     for failure in comparison.failures:
         _add_commits_to_reports(folder, failure)
     copies = collect_artifacts(result, comparison.failures)
-    comparison = replace(
-        comparison, failures=[_annotate(each, folder, copies, sources) for each in comparison.failures]
-    )
+    annotated = [_annotate(failure, folder, copies, sources) for failure in comparison.failures]
+    comparison = replace(comparison, failures=annotated)
+
     markdown = render_markdown(result, comparison)
     write_atomically(folder / "summary.md", markdown)
     write_atomically(folder / "night.json", msgspec.json.format(to_json(_json(result, comparison)), indent=1) + b"\n")
@@ -138,49 +137,59 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     if uncovered := result.uncovered_assertions(MAX_DETAILED):
         blocks.append(f"**Coverage:** {_escape(uncovered)}")
     blocks += map(_escape, text_summary.git_problems(result))
-    reproductions = map(text_summary.reproduction_row, result.reproductions())
-    if rows := [*chain(*text_summary.summary_rows(comparison), reproductions)]:
-        table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
-        blocks.append("\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table))
+    if table := _summary_table(result, comparison):
+        blocks.append(table)
     if unmatched := text_summary.unmatched_patterns(comparison):
         blocks.append(_escape(unmatched))
     blocks += map(_escape, text_summary.covered_circumstances(comparison))
     for failure in comparison.failures[:MAX_DETAILED]:
         blocks += _failure_blocks(result, comparison, failure)
     if skipped := text_summary.skip_reasons(result):
-        blocks += ["### Skipped cells", "\n".join(f"- {_escape(f'{cells}: {reason}')}" for cells, reason in skipped)]
+        items = ("- " + _escape(f"{cells}: {reason}") for cells, reason in skipped)
+        blocks += ["### Skipped cells", "\n".join(items)]
     if reasons := text_summary.inconclusive_reasons(result)[:MAX_DETAILED]:
         items = (f"- {plural(count, 'run')} of {_escape(reason)}" for reason, count in reasons)
         blocks += ["### Inconclusive runs", "\n".join(items)]
     return _encode(blocks)
 
 
+def _summary_table(result: NightlyResult, comparison: Comparison) -> str | None:
+    failures, absent, regressions = text_summary.summary_rows(comparison)
+    reproductions = [text_summary.reproduction_row(reproduction) for reproduction in result.reproductions()]
+    rows = failures + absent + regressions + reproductions
+    if not rows:
+        return None
+    table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
+    return "\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table)
+
+
 def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:
     """Returns a file for each unexpected failure that occurred or was fixed, by its path in the result.
 
     The name identifies the failure across nights, and the first line is the title of its issue."""
-    past = groups_in(run for each in earlier for run in each.conclusive)
+    earlier_groups = groups_in(run for night in earlier for run in night.conclusive)
     files: dict[str, list[str]] = {}
-
-    def add(state: str, group: FailureGroup, blocks: Iterable[str]) -> None:
+    for state, group, blocks in _issue_updates(result, comparison):
         # The name comes from the first occurrence, because the clearest symptom may vary from night to night.
-        first = next((each for each in past if each.is_same(group)), group)
+        first = next((earlier_group for earlier_group in earlier_groups if earlier_group.is_same(group)), group)
         name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
-        title = f"# {' '.join(text_summary.title(group.primary, comparison).split())} [{name}]"
-        files.setdefault(f"{ISSUES}/{state}/{name}.md", [title]).extend(blocks)
+        title = " ".join(text_summary.title(group.primary, comparison).split())
+        files.setdefault(f"{ISSUES}/{state}/{name}.md", [f"# {title} [{name}]"]).extend(blocks)
+    return {path: _encode(blocks) for path, blocks in files.items()}
 
+
+def _issue_updates(result: NightlyResult, comparison: Comparison) -> Iterator[tuple[str, FailureGroup, list[str]]]:
     day = text_summary.format_day(result.began)
     failure_rows, absent_rows, _ = text_summary.summary_rows(comparison)
     for failure, row in zip(comparison.failures, failure_rows, strict=True):
         if not failure.expected:
             where = f"On {day}, in {row.frequency} runs of {', '.join(failure.cells)}: {row.note}."
             heading, *details = _failure_blocks(result, comparison, failure)
-            add("open", failure.group, [heading, _escape(where), *details])
+            yield "open", failure.group, [heading, _escape(where), *details]
     for absent, row in zip(comparison.absent, absent_rows, strict=True):
         is_fixed = absent.more == 0
         if is_fixed and not absent.expected:
-            add("gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."])
-    return {path: _encode(blocks) for path, blocks in files.items()}
+            yield "gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."]
 
 
 def _encode(blocks: Iterable[str]) -> bytes:
@@ -195,11 +204,11 @@ def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: Curr
         "Events": "; ".join(plain(event.as_event(), 400) for event in failure.events),
         **text_summary.search_facts(failure),
         "Evidence": text_summary.evidence(failure),
-        "Bisection": failure.bisection and text_summary.describe_bisection(failure.bisection),
-        "Changed files": failure.bisection and text_summary.changed_files(failure.bisection),
+        "Bisection": text_summary.describe_bisection(failure.bisection) if failure.bisection else None,
+        "Changed files": text_summary.changed_files(failure.bisection) if failure.bisection else None,
         "Shrunk to": failure.shrunk_size,
         "Not shrunk": failure.shrink_error,
-        "Artifact": failure.artifact and str(portable_path(result.folder / failure.artifact)),
+        "Artifact": str(portable_path(result.folder / failure.artifact)) if failure.artifact else None,
     }
     items = [f"- **{label}:** {_escape(text)}" for label, text in facts.items() if text]
     for label, (commit, link) in text_summary.commit_links(failure).items():

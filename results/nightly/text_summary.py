@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -61,17 +61,11 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
         *map(reproduction_row, result.reproductions()),
     ]
     lines = [f"{headline(result, comparison)}. {format_counts(result.runs)}."]
-    if gaps := result.coverage_gaps():
-        more = [f"{len(gaps) - MAX_OTHER_ROWS} more in index.html"] if len(gaps) > MAX_OTHER_ROWS else []
-        lines.append(f"Not fully checked: {'; '.join(gaps[:MAX_OTHER_ROWS] + more)}.")
-        if reasons := inconclusive_reasons(result):
-            most_frequent, _ = reasons[0]
-            lines.append(f"Reason: {most_frequent}")
-    if uncovered := result.uncovered_assertions(MAX_OTHER_ROWS):
-        lines.append(f"Coverage: {plain(uncovered, 400)}")
+    lines += _coverage_lines(result)
     lines += _align(rows)
     lines += git_problems(result)
-    lines += filter(None, [unmatched_patterns(comparison)])
+    if unmatched := unmatched_patterns(comparison):
+        lines.append(unmatched)
     lines += covered_circumstances(comparison)
     lines += [f"SKIPPED  {cells}: {reason}" for cells, reason in skip_reasons(result)]
     unexpected = [failure for failure in comparison.failures if not failure.expected]
@@ -80,6 +74,17 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     if any(each.failure for each in result.reproductions()):
         lines.append(f"Details of the expected failures: {portable_path(result.folder / 'index.html')}")
     return "\n".join(lines)
+
+
+def _coverage_lines(result: NightlyResult) -> Iterator[str]:
+    if gaps := result.coverage_gaps():
+        more = f"; {len(gaps) - MAX_OTHER_ROWS} more in index.html" if len(gaps) > MAX_OTHER_ROWS else ""
+        yield f"Not fully checked: {'; '.join(gaps[:MAX_OTHER_ROWS])}{more}."
+        if reasons := inconclusive_reasons(result):
+            most_frequent, _ = reasons[0]
+            yield f"Reason: {most_frequent}"
+    if uncovered := result.uncovered_assertions(MAX_OTHER_ROWS):
+        yield f"Coverage: {plain(uncovered, 400)}"
 
 
 def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:
@@ -99,8 +104,10 @@ def headline(result: NightlyResult, comparison: Comparison) -> str:
     reproduced = sum(each.failure is not None for each in result.reproductions())  # those that a cell must show
     expected = len(comparison.failures) - unexpected + reproduced
     counts = {"unexpected failure": unexpected, "expected failure": expected, "regression": len(comparison.regressions)}
-    parts = ["Inconclusive"] if not unexpected and result.coverage_gaps() else []
-    text = ", ".join(parts + [plural(count, noun) for noun, count in counts.items() if count]) or "No failures"
+    parts = [plural(count, noun) for noun, count in counts.items() if count]
+    if result.coverage_gaps() and not unexpected:
+        parts.insert(0, "Inconclusive")
+    text = ", ".join(parts) or "No failures"
     return f"{text}, {plural(len(result.skipped), 'cell')} skipped" if result.skipped else text
 
 
@@ -132,7 +139,8 @@ def covered_circumstances(comparison: Comparison) -> list[str]:
                 for circumstance, run in failure.circumstances.items()
             )
             sentences.append(f"Expected {pattern!r} covered {failure.group.title} {covered}.")
-            sentences += filter(None, [no_fault_warning(pattern, failure.circumstances, "Warning")])
+            if warning := no_fault_warning(pattern, failure.circumstances, "Warning"):
+                sentences.append(warning)
     return [*dict.fromkeys(sentences)]
 
 
@@ -178,29 +186,28 @@ def title(failure: Failure, comparison: Comparison) -> str:
     return f"{name} ({qualifier})" if qualifier else name
 
 
-def _pattern_qualifier(failure: Failure, name: str) -> str:
-    """Returns what the `expected` pattern that covered a failure says beyond its title `name`, or "".
-
-    A pattern is `SYMPTOM [after CIRCUMSTANCE] [containing TEXT]`. The result is its circumstance, the whole pattern if
-    its symptom is that of another failure, or else its text."""
-    pattern_name, text = split_pattern(failure.pattern)
-    if failure.pattern and not is_named(failure, pattern_name):
-        symptom, circumstance = split_name(pattern_name)
-        if circumstance is not None and is_named(failure, symptom):
-            return plain(circumstance, 40)
-        return f"after {plain(failure.pattern, 40)}"  # it is a consequence of the expected failure
-    return plain(text, 40) if text and text not in name else ""
+def _pattern_qualifier(failure: Failure, title: str) -> str:
+    """Returns what the `expected` pattern, `SYMPTOM [after CIRCUMSTANCE] [containing TEXT]`, adds to the title."""
+    if not failure.pattern:
+        return ""
+    before_text, text = split_pattern(failure.pattern)
+    if is_named(failure, before_text):  # the pattern is this failure's symptom, without a circumstance
+        return plain(text, 40) if text and text not in title else ""
+    symptom, circumstance = split_name(before_text)
+    if circumstance is not None and is_named(failure, symptom):
+        return plain(circumstance, 40)
+    return f"after {plain(failure.pattern, 40)}"  # the pattern names another failure, which has caused this one
 
 
 def _signature_qualifier(failure: Failure, comparison: Comparison) -> str:
     """Returns a failure's system, its workload or both, if other failures have the same title and pattern."""
     listed = [each.failure for each in comparison.failures] + [each.failure for each in comparison.absent]
     same_title = [other for other in listed if other != failure and failure_title(other) == failure_title(failure)]
-    systems = {other.system for other in same_title if other.pattern == failure.pattern}
+    lookalikes = [other for other in same_title if other.pattern == failure.pattern]
     words = []
-    if systems - {failure.system}:
+    if any(other.system != failure.system for other in lookalikes):
         words.append(comparison.system_names.get(failure.system, failure.system))
-    if failure.system in systems:  # the system does not set it apart from all of them
+    if any(other.system == failure.system for other in lookalikes):
         words.append(failure.workload or failure.checker)
     return plain(" ".join(words), 40)
 
@@ -221,9 +228,12 @@ def evidence(failure: CurrentFailure) -> str:
 
 def replay_location(failure: CurrentFailure) -> str:
     """Returns " after `git checkout COMMIT`" if the command needs files of the repository, which no artifact holds."""
-    commit, words = failure.tested.commit, failure.command.split()
+    commit = failure.tested.commit
+    if commit is None or not is_commit_id(commit):
+        return ""
+    words = failure.command.split()
     names_files = any(word in _FILE_OPTIONS or ".py" in word or word.endswith(".toml") for word in words)
-    if commit is None or not is_commit_id(commit) or not (names_files or failure.tested.build):
+    if not names_files and not failure.tested.build:
         return ""
     build = f" && {failure.tested.build}" if failure.tested.build not in (None, failure.command) else ""
     changes = ", plus the uncommitted changes" if failure.tested.clean is False else ""  # None means unknown
@@ -231,21 +241,28 @@ def replay_location(failure: CurrentFailure) -> str:
 
 
 def origin(failure: CurrentFailure) -> str:
-    """Describes when a failure first appeared, as a `good..bad` range of versions if possible."""
+    """Describes when a failure first appeared."""
     if failure.status is Status.FOUND:
         return "no earlier results"
     if failure.status is Status.RARE:
         label = version_label(failure.since)
-        is_known = label and (failure.before is None or version_label(failure.before))
-        return "first occurrence, " + (f"{plain(label, 40)} passed before" if is_known else "version unknown")
+        is_previous_unknown = failure.before is not None and not version_label(failure.before)
+        if not label or is_previous_unknown:
+            return "first occurrence, version unknown"
+        return f"first occurrence, {plain(label, 40)} passed before"
+    text = _range_or_date(failure)
+    return f"{text}, expected" if failure.expected else text
+
+
+def _range_or_date(failure: CurrentFailure) -> str:
+    """Returns "GOOD..BAD (3 commits)" if the versions are known, or else "since 2 December"."""
     versions = version_range(failure.before, failure.since) if failure.before else ""
     if not versions:
-        text = f"since {format_day(failure.first_seen)}"
-    else:
-        details = [plural(failure.commits, "commit")] if failure.commits else []
-        details += ["uncommitted changes"] if failure.since.clean is False else []
-        text = plain(versions, 80) + (f" ({', '.join(details)})" if details else "")
-    return f"{text}, expected" if failure.expected else text
+        return f"since {format_day(failure.first_seen)}"
+    details = [plural(failure.commits, "commit")] if failure.commits else []
+    if failure.since.clean is False:
+        details.append("uncommitted changes")
+    return f"{plain(versions, 80)} ({', '.join(details)})" if details else plain(versions, 80)
 
 
 def describe_bisection(bisection: Bisection) -> str:
@@ -281,7 +298,7 @@ def commit_links(failure: CurrentFailure) -> dict[str, tuple[str, str | None]]:
     """Returns the tested and the first bad commit by their labels, each with its page on the forge if that is known."""
     commits = {"Tested commit": failure.tested.commit}
     bisection = failure.bisection
-    if bisection is not None and bisection.is_finished and bisection.candidates:
+    if bisection is not None and bisection.found_first_bad_commit:
         commits["First bad commit"] = bisection.bad
     return {
         label: (commit[:SHORT], commit_link(failure.tested.repository, commit))
