@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 import msgspec
 
@@ -43,7 +43,7 @@ RECENT_NS: Final = 500_000_000
 """A node that served a request this recently keeps its clients despite an error, such as a transaction conflict."""
 
 
-class _RequestKind(NamedTuple):
+class _RequestKind(msgspec.Struct, frozen=True):
     """A system may serve some kinds of request on any node, and others only on its leader."""
 
     read_only: bool

@@ -20,6 +20,8 @@ from dataclasses import dataclass
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.consistency.reads_from import INITIAL, ReadsFrom, is_write
 from raftstorm.checkers.events import EventType
@@ -32,7 +34,7 @@ _BEGINNING: Final = -1
 """The event index at which the initial value counts as settled."""
 
 
-class _Moment(NamedTuple):
+class _Moment(msgspec.Struct, order=True, gc=False):
     event: int
     time: int
 
@@ -124,34 +126,20 @@ def _by_time(
 
     source settled < write invoked < write settled < read invoked"""
     invocations = [reads_from.steps[write].operation.invoked for write in writes]
-    sweep = _WriteSweep(invocations, [settled[write].event for write in writes])
     # Entry i is the first of writes[i:] to settle, with the moment at which it does.
     first_to_settle = list(accumulate(((settled[write], write) for write in reversed(writes)), min))[::-1]
+    unsettled_writes = sorted(writes, key=lambda write: settled[write].event, reverse=True)
+    settled_invocations: list[int] = []  # of the writes that settled before the current read was invoked
     for read in reads:
         operation = reads_from.steps[read].operation
+        while unsettled_writes and settled[unsettled_writes[-1]].event < operation.invoked:
+            insort(settled_invocations, reads_from.steps[unsettled_writes.pop()].operation.invoked)
         source = reads_from.source[read]
         source_settled = _BEGINNING if source == INITIAL else settled[source].event
-        sweep.advance_to(operation.invoked)
-        versions = sweep.count_settled(invoked_after=source_settled)
+        versions = len(settled_invocations) - bisect_right(settled_invocations, source_settled)
         if versions > 0:
             replaced, by = first_to_settle[bisect_right(invocations, source_settled)]
             yield StaleRead(read, source, by, versions, operation.invoke.time - replaced.time)
-
-
-class _WriteSweep:
-    """Follows the writes of one key through the history. A write is identified by the index of its invocation."""
-
-    def __init__(self, invocations: Sequence[int], settlements: Sequence[int]) -> None:
-        self._upcoming = sorted(zip(settlements, invocations, strict=True), reverse=True)
-        self._settled: list[int] = []
-
-    def advance_to(self, event: int) -> None:
-        while self._upcoming and self._upcoming[-1][0] < event:
-            _, write = self._upcoming.pop()
-            insort(self._settled, write)
-
-    def count_settled(self, invoked_after: int) -> int:
-        return len(self._settled) - bisect_right(self._settled, invoked_after)
 
 
 def _write_indexes(reads_from: ReadsFrom, writes: Sequence[int], positions: Sequence[int]) -> dict[int, int] | None:

@@ -111,6 +111,8 @@ class _Poll(msgspec.Struct, frozen=True, gc=False):
         for offset in self.offsets:
             if position is not None and offset < position:
                 return f"offset {offset}, not {position} or later"
+            if isinstance(self.offsets, range):  # the rest are consecutive
+                break
             position = offset + 1
         return None
 

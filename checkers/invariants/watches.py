@@ -73,10 +73,6 @@ class Source(NamedTuple):
     change: Change
 
 
-class _Compaction(NamedTuple):
-    state: Mapping[str, Any] | None
-
-
 def is_compaction(received: Any) -> bool:
     return isinstance(received, dict) and COMPACTED in received
 
@@ -172,19 +168,20 @@ class _Feed:
         """Checks that each entry of a response moves the watcher's position forward."""
         start = position = _start_index(op)
         received: set[tuple[int, str | None]] = set()
-        for index, entry in _entries(op):
-            if isinstance(entry, _Compaction):
+        for index, payload, *key in op.value or ():
+            if is_compaction(payload):
                 self._check_compaction(op, oldest_index=index, refused_index=position + 1)
                 position = max(position, index - 1)
                 continue
-            is_repeat = (index, entry.key) in received or index <= start
+            change = Change(key[0] if key else None, payload)
+            is_repeat = (index, change.key) in received or index <= start
             if is_repeat or index < position:
                 text = (
-                    f"process {op.process}, watching {_start_text(op)}, received {entry} of index {index} "
+                    f"process {op.process}, watching {_start_text(op)}, received {change} of index {index} "
                     f"{at(op.done_ns)}, after the event of index {position}"
                 )
                 self._report("told-twice" if is_repeat else "out-of-order", text, op)
-            received.add((index, entry.key))
+            received.add((index, change.key))
             position = max(position, index)
 
     def _check_compaction(self, op: Operation, oldest_index: int, refused_index: float) -> None:
@@ -380,16 +377,10 @@ def _changes_made(write: Operation) -> list[Change]:
     return _parse_changes(write.value) if write.outcome is EventType.OK else _parse_changes(write.invoke.value)
 
 
-def _entries(op: Operation) -> Iterator[tuple[int, Change | _Compaction]]:
-    for index, received, *key in op.value or ():
-        if is_compaction(received):
-            yield index, _Compaction(received[COMPACTED])
-        else:
-            yield index, Change(key[0] if key else None, received)
-
-
 def _events(op: Operation) -> Iterator[tuple[int, Change]]:
-    return ((index, entry) for index, entry in _entries(op) if isinstance(entry, Change))
+    for index, payload, *key in op.value or ():
+        if not is_compaction(payload):
+            yield index, Change(key[0] if key else None, payload)
 
 
 def _compactions(op: Operation) -> Iterator[tuple[int, Mapping[str, Any] | None]]:
