@@ -140,20 +140,22 @@ def check_all(
 ) -> list[Result]:
     """Like `check`, but returns a second result if there are reads in weak modes, such as stale reads."""
     checker = checker_for(model, initial=initial, expect=expect)
-    zero = None
+    zero = None  # 0 or "", if a register's reads return that for a missing key
     if initial is DEFAULT:
         initial = model.initial
-        zero = _zero_for_missing_key(history, model)
+        if history.readings and model.ignore_nil_reads:
+            zero = history.readings.zero
     _reject_unsupported(history, model)
     uses_booleans = False  # whether updates respond with true or false
     if model.boolean_checker is not None and has_false_response(history, model.booleans):
         uses_booleans = True
         checker = model.boolean_checker(initial)
-    shared_budget = budget()
+    shared_budget = budget()  # for all readings together; each check of weak reads gets a new one
 
     def check_reading(reading: History) -> list[Result]:
         """Checks one of the ways to read an ambiguous file."""
-        strong, weak = _split_off_weak_reads(_normalize(_zero_as_nil(reading, zero), model, uses_booleans), model)
+        normalized = _normalize(_zero_as_nil(reading, zero), model, uses_booleans)
+        strong, weak = _split_off_weak_reads(normalized, model)
         try:
             result = run_checker(checker, Recording(strong), shared_budget, clock, reraise=(ModelMismatch,))
         except ModelMismatch as error:
@@ -175,9 +177,33 @@ def _is_builtin(model: Model) -> bool:
     return bool(model.functions)
 
 
-def _zero_for_missing_key(history: History, model: Model) -> Any:
-    """Returns 0 or "" if a register's reads return that value for a missing key, and otherwise None."""
-    return history.readings.zero if history.readings and model.ignore_nil_reads else None
+def _zero_as_nil(history: History, zero: Any) -> History:
+    """Replaces the zero value that a typed language returns for a missing key, in reads and in conditions."""
+    if zero is None:
+        return history
+    changed = []
+    for event in history.events:
+        if event.f in READS and event.value == zero:
+            changed.append(msgspec.structs.replace(event, value=None))
+        elif event.f == "cas":
+            expects_zero = isinstance(event.value, list) and event.value[:1] == [zero]
+            value = [None, *event.value[1:]] if expects_zero else event.value
+            actual = None if event.actual == zero else event.actual
+            changed.append(msgspec.structs.replace(event, value=value, actual=actual))
+    return history.with_events(changed)
+
+
+def _normalize(history: History, model: Model, keep_booleans: bool) -> History:
+    """Gives responses their standard form, and rewrites the operations that the model defines through others."""
+    if not model.raw_responses:
+        history = normalize_responses(history, empty=model.empty, booleans=model.booleans, keep_booleans=keep_booleans)
+    if history.functions.isdisjoint(model.rewrites):
+        return history
+    events = [event for event in history.events if event.f in model.rewrites]
+    for event in events:
+        if "value" in model.rewrites[event.f] and event.type is EventType.INVOKE and event.value not in (None, ""):
+            raise HistoryError(history.line_of(event.index), f"{event.f} takes no argument; a key belongs in 'key'")
+    return history.with_events(msgspec.structs.replace(event, **model.rewrites[event.f]) for event in events)
 
 
 def _split_off_weak_reads(history: History, model: Model) -> tuple[History, History | None]:
@@ -226,37 +252,8 @@ def _check_container(model: Model, initial: Any, check: Check, history: History)
     return check_empty_results(history, initial, check_and_limit_losses, redelivers=False)
 
 
-def _zero_as_nil(history: History, zero: Any) -> History:
-    """Replaces the zero value that a typed language returns for a missing key, in reads and in conditions."""
-    if zero is None:
-        return history
-    changed = []
-    for event in history.events:
-        if event.f in READS and event.value == zero:
-            changed.append(msgspec.structs.replace(event, value=None))
-        elif event.f == "cas":
-            expects_zero = isinstance(event.value, list) and event.value[:1] == [zero]
-            value = [None, *event.value[1:]] if expects_zero else event.value
-            actual = None if event.actual == zero else event.actual
-            changed.append(msgspec.structs.replace(event, value=value, actual=actual))
-    return history.with_events(changed)
-
-
 def _has_reads(model: Model) -> bool:
     return model.ignore_nil_reads or any(f in READS for f in model.functions)
-
-
-def _normalize(history: History, model: Model, keep_booleans: bool) -> History:
-    """Gives responses their standard form, and rewrites the operations that the model defines through others."""
-    if not model.raw_responses:
-        history = normalize_responses(history, empty=model.empty, booleans=model.booleans, keep_booleans=keep_booleans)
-    if history.functions.isdisjoint(model.rewrites):
-        return history
-    events = [event for event in history.events if event.f in model.rewrites]
-    for event in events:
-        if "value" in model.rewrites[event.f] and event.type is EventType.INVOKE and event.value not in (None, ""):
-            raise HistoryError(history.line_of(event.index), f"{event.f} takes no argument; a key belongs in 'key'")
-    return history.with_events(msgspec.structs.replace(event, **model.rewrites[event.f]) for event in events)
 
 
 def _reject_unsupported(history: History, model: Model) -> None:

@@ -41,11 +41,11 @@ def check_every_reading(history: History, check: Check) -> list[Result]:
 
 def _doubt_from_other_readings(history: History, verdict: Verdict, check: Check) -> str:
     """Returns why the first reading's verdict cannot be given, or "" if it can."""
-    if verdict is Verdict.UNKNOWN:
-        # Advice about nil reads or equal timestamps may hold for the first reading only. Any other reason is final.
-        if not (history.ambiguous_nil or history.split_clients):
-            return ""
-    elif history.rival is not None and not _rival_agrees(history.rival, verdict, check):
+    # If nil reads or equal timestamps made the verdict unknown, its advice may hold for the first reading only.
+    may_depend_on_reading = history.ambiguous_nil or history.split_clients
+    if verdict is Verdict.UNKNOWN and not may_depend_on_reading:
+        return ""
+    if history.rival is not None and _rival_contradicts(history.rival, verdict, check):
         return history.rival.advice
     if history.readings is None:
         return ""
@@ -55,11 +55,11 @@ def _doubt_from_other_readings(history: History, verdict: Verdict, check: Check)
     return _Comparison(history.readings, check, verdict).question()
 
 
-def _rival_agrees(rival: Rival, verdict: Verdict, check: Check) -> bool:
-    """A rival is a second history that the file may stand for, apart from its choices."""
-    if rival.lenient and verdict is Verdict.VALID:
-        return True
-    return verdict_of(check_both_orders(rival.read(), check)) is verdict
+def _rival_contradicts(rival: Rival, verdict: Verdict, check: Check) -> bool:
+    """A rival is another history that the file may stand for, such as one that ignores suspicious results."""
+    if verdict is Verdict.UNKNOWN or (verdict is Verdict.VALID and rival.lenient):
+        return False
+    return verdict_of(check_both_orders(rival.read(), check)) is not verdict
 
 
 def open_question(history: History) -> str:

@@ -63,25 +63,28 @@ def check_empty_results(history: History, initial: Any, check: Check, *, redeliv
     removals = [op for op in operations if op.f in REMOVALS and op.completion is not None]
     result_field = "output" if "output" in mapping.fields else "value"
 
+    # A result that nobody added is a word such as "empty", a list of elements, or possibly a marker such as -1.
     rewritten: list[Event] = []
-    list_results, unexplained = [], []
+    list_results, possible_markers = [], []
     for op in removals:
-        if not _returns_non_element(op, added) or mapping.meaning(result_field, spelling(_result(op)), op.f):
-            continue  # the result is an element or null, or --map has explained it
+        if op.outcome is _FAIL or _result(op) is None or canonical(_result(op)) in added:
+            continue
+        if mapping.meaning(result_field, spelling(_result(op)), op.f):  # --map has explained it
+            continue
         if meaning := _evident_meaning(op):
             rewritten.append(_with_meaning(op, meaning))
         elif op.outcome is _OK and isinstance(op.value, list):
             list_results.append(op)
         elif op.outcome is _OK:
-            unexplained.append(op)
+            possible_markers.append(op)
     batches = _find_batches(list_results, added)
     if not redelivers:
         _reject_long_batches(history, batches)
     rewritten += _rewrite_batches(batches, removals)
 
-    questions = list(_marker_questions(unexplained, added, result_field))
+    questions = list(_marker_questions(possible_markers, added, result_field))
     for question in _failure_questions(removals, mapping, result_field):
-        # A queue that redelivers may hide its elements for a while, so an error that says "empty" can be believed.
+        # A queue that redelivers may hide its elements for a while, so finding it empty is never an anomaly.
         if redelivers and not question.is_failure_without_reason:
             rewritten += [_with_meaning(op, "absent") for op in question.operations]
         else:
@@ -91,11 +94,6 @@ def check_empty_results(history: History, initial: Any, check: Check, *, redeliv
 
 def _result(op: Operation) -> Any:
     return op.completion.value if op.completion else None
-
-
-def _returns_non_element(op: Operation, added: Set[Hashable]) -> bool:
-    """Returns True if a removal returned a value that nobody added."""
-    return op.outcome is not _FAIL and _result(op) is not None and canonical(_result(op)) not in added
 
 
 def _with_meaning(op: Operation, meaning: str) -> Event:
@@ -152,18 +150,20 @@ def _rewrite_batches(batches: Sequence[Operation], removals: Sequence[Operation]
             yield replace(op.completion, f=BATCH)
 
 
-def _marker_questions(unexplained: Sequence[Operation], added: Set[Hashable], result_field: str) -> Iterator[_Question]:
+def _marker_questions(
+    possible_markers: Sequence[Operation], added: Set[Hashable], result_field: str
+) -> Iterator[_Question]:
     """Yields the results that may be markers rather than corrupt elements.
 
     Those are 0 and -1, and any value that is repeated or that looks unlike all elements."""
-    counts = Counter(canonical(op.value) for op in unexplained)
+    counts = Counter(canonical(op.value) for op in possible_markers)
     if not 0 < len(counts) <= MAX_MARKERS:
         return
     shapes = {shape(str(element)) for element in added}
     for marker, count in counts.items():
         is_usual = marker in (0, -1)
         if is_usual or count > 1 or shape(str(marker)) not in shapes:
-            matching = [op for op in unexplained if canonical(op.value) == marker]
+            matching = [op for op in possible_markers if canonical(op.value) == marker]
             meanings = ("absent", "ok") if is_usual else ("absent", "info", "ok")
             subject = f"a {matching[0].f} that returns {value(matching[0].value)}"
             yield _Question(subject, matching, meanings, result_field, spelling(matching[0].value))

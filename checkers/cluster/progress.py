@@ -105,8 +105,10 @@ class Backlog:
         """For each completed request, when it was accepted and when a read first showed it."""
         self.reads: dict[Key, Event] = {}
         """The invocation of the latest successful read of each set. Other keys are not tracked."""
-        self.newest_accepted_ns = self.newest_complete_ns = -1
-        """When the newest of the accepted requests was sent, and the newest of the completed ones."""
+        self.newest_accepted_ns = -1
+        """When the newest accepted request was sent."""
+        self.newest_complete_ns = -1
+        """When the newest complete request was sent. It has *overtaken* the waiting requests accepted before then."""
         self._min_pause_ns = min_pause_s * NS
         self._final_reads_ns: int | None = None
         self._invocations: dict[int | str, Event] = {}
@@ -141,11 +143,13 @@ class Backlog:
         """Returns the current pause, however short it is."""
         waiting = self._waiting()
         quiet_ns = self.quiet.since_ns
-        expected_since_ns = self._progress_expected_since_ns()
+        expected_since_ns: int | None = self.advanced.latest
+        if self.advanced == NO_ADVANCE:  # some systems show no work until the hook `before_final_reads` has run
+            expected_since_ns = self._final_reads_ns
         if not waiting or quiet_ns is None or expected_since_ns is None:
             return None
-        queued = self._without_overtaken(waiting)
-        oldest = min(queued or waiting, key=lambda request: request.accepted_ns)
+        not_overtaken = self._without_overtaken(waiting)
+        oldest = min(not_overtaken or waiting, key=lambda request: request.accepted_ns)
         since_ns = max(quiet_ns, expected_since_ns, oldest.accepted_ns)
         # Work on any key would end the pause, so it is proven only up to the time by which every key was last read.
         until_ns = min(self.reads[request.invoke.key].time for request in waiting)
@@ -155,20 +159,14 @@ class Backlog:
             quiet_ns=quiet_ns,
             advanced=self.advanced,
             waiting=len(waiting),
-            is_stall=bool(queued),
+            is_stall=bool(not_overtaken),
             operations=(oldest.invoke.index, self.reads[oldest.invoke.key].index),
         )
 
-    def _progress_expected_since_ns(self) -> int | None:
-        if self.advanced == NO_ADVANCE:  # some systems show no work until the hook `before_final_reads` has run
-            return self._final_reads_ns
-        return self.advanced.latest
-
     def is_behind(self, now_ns: int) -> bool:
         """Returns True if the workers have yet to get to a request that was accepted a while ago."""
-        return any(
-            request.invoke.time < now_ns - IN_PROGRESS_NS for request in self._without_overtaken(self._waiting())
-        )
+        requests = self._without_overtaken(self._waiting())
+        return any(request.invoke.time < now_ns - IN_PROGRESS_NS for request in requests)
 
     def has_stalled(self, limit_s: float) -> bool:
         pause = self.pause()
@@ -180,7 +178,6 @@ class Backlog:
         return [request for request in requests if request.is_accepted]
 
     def _without_overtaken(self, waiting: list[_Request]) -> list[_Request]:
-        """Request A is overtaken if a request that was sent after A's acceptance has completed."""
         return [request for request in waiting if request.accepted_ns >= self.newest_complete_ns]
 
     def _observe_invocation(self, event: Event) -> None:

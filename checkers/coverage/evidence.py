@@ -117,13 +117,12 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
 
 def _uncovered_writes_gap(history: History, final_reads_index: int, unread_at_end: Mapping[Key, int]) -> Gap | None:
     """Returns a gap if some writes were never read at all, or if the final reads of their keys failed."""
-    never_read = unread_writes(history)
     final_operations = [op for op in history.operations if op.invoked >= final_reads_index]
     # A final read of a key that is still unread must have failed.
     failed_reads = [op for op in final_operations if any(key in unread_at_end for key in read_keys(op.invoke))]
     failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
-    unreadable_at_end = {key: count for key, count in unread_at_end.items() if key in failed_keys}
-    uncovered = never_read | unreadable_at_end
+    never_read = unread_writes(history)
+    uncovered = never_read | {key: count for key, count in unread_at_end.items() if key in failed_keys}
     if not uncovered:
         return None
     remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
@@ -291,8 +290,9 @@ def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Lea
 
 
 def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
-    elections = [new for old, new in pairwise(group.leaderships) if new.node != old.node]
-    if len(group.usual_leaders) > 1:  # several nodes lead without any fault, so only other nodes' leaderships count
+    if len(group.usual_leaders) <= 1:
+        elections = [new for old, new in pairwise(group.leaderships) if new.node != old.node]
+    else:  # several nodes lead without any fault, so only other nodes' leaderships count
         others = [timeline for node, timeline in group.timelines.items() if node not in group.usual_leaders]
         elections = [leadership for timeline in others for leadership in timeline.leaderships]
     return any(election.begin > group.first_fault_ns for election in _during_main(elections, run))

@@ -41,6 +41,7 @@ class FaultCoverage:
     def check(self, recording: Recording, budget: Budget) -> Result:
         nemesis = recording.history.nemesis
         table = coverage(nemesis, recording.requested_faults)
+        # The table also lists manual and triggered faults, which need not take effect.
         required_kinds = set(recording.requested_faults) - _optional_kinds(nemesis)
         ineffective = [row for row in table if row["kind"] in required_kinds and row["effective"] == 0]
         reasons = _explain_ineffective(ineffective, recording.history)

@@ -46,7 +46,7 @@ _MEANINGS: Final = {
 }
 _HTTP_SUCCESS: Final = re.compile(r"[23]\d\d")
 _NO_ERROR: Final = re.compile(r"\W*(nil|null|none|undefined|0|false|no.?err(or)?|)\W*")
-_AS_FLAG: Final = {"ok": "true", "fail": "false", "info": "unknown", "absent": "absent"}
+_AS_FLAG: Final = {"ok": "true", "fail": "false", "info": "unknown", "absent": "absent", "null": "null"}
 """What --map calls each outcome in an entry about the flag."""
 
 
@@ -113,11 +113,11 @@ class Choices(Columns):
 
     def _choice(self, role: str, text: str, meanings: Sequence[str], f: str | None = None) -> Choice:
         """Returns the choice between the outcomes that a value may stand for, on all operations or on those named f."""
-        prefix = f"{f}:" if f else ""
-        spelled = _AS_FLAG if role == "success" else {}
+        scope = f"{f}:{role}" if f else role
         options = []
         for meaning in meanings:
-            entry = f"{prefix}{role}.{spelled.get(meaning, meaning)}={as_pattern(text)}"
+            word = _AS_FLAG[meaning] if role == "success" else meaning
+            entry = f"{scope}.{word}={as_pattern(text)}"
             # A read without a result proves nothing, whether it failed or its outcome is unknown.
             is_equivalent_to_first = f in RETURNING and {meaning, meanings[0]} <= {"fail", "info"}
             options.append(Option((entry,), _MEANINGS[meaning], lenient=meaning == "info" or is_equivalent_to_first))
@@ -146,7 +146,7 @@ class Choices(Columns):
         """Whether nothing in an operation's record speaks against its success."""
         mask = self.completed
         for role in self.mapping.fields.keys() & {"type", "status", "error"}:
-            texts = self.texts(self.mapping.fields[role])
+            texts = self._role_texts(role)
             successes = self._success_texts(role) | {""}  # an empty field reports no failure
             if not successes.issuperset(texts):
                 mask = [is_ok and text in successes for is_ok, text in zip(mask, texts, strict=True)]
@@ -161,7 +161,7 @@ class Choices(Columns):
 
     def _failed_by_flag(self) -> list[bool]:
         """Marks the unconditional operations whose flag is not true, although it is on others of the same name."""
-        pairs = [*zip(self.kinds, self.texts(self.mapping.fields["success"]), strict=True)]
+        pairs = [*zip(self.kinds, self._role_texts("success"), strict=True)]
         true_pairs = {(f, text) for f, text in {*pairs} if self._known_meaning("success", text) == "true"}
         flagged_kinds = {f for f, _ in true_pairs if f not in CONDITIONAL}
         return [f in flagged_kinds and (f, text) not in true_pairs for f, text in pairs]
@@ -195,11 +195,12 @@ class Choices(Columns):
             yield from self._failures_of_empty_reads(use)
 
         unrecognized = {text for text in use.anywhere if self._known_meaning("status", text) is None}
-        relevant = unrecognized & self._statuses_that_may_contradict_type() if self._has_type else unrecognized
-        for text in sorted(unrecognized - relevant):
-            yield self._choice("status", text, ["null"])
-        if len(relevant) <= MAX_OUTCOMES:
-            for text in sorted(relevant):
+        if self._has_type:  # the type gives the outcome, so most statuses can be ignored
+            for text in sorted(unrecognized - self._statuses_that_may_contradict_type()):
+                unrecognized.remove(text)
+                yield self._choice("status", text, ["null"])
+        if len(unrecognized) <= MAX_OUTCOMES:
+            for text in sorted(unrecognized):
                 if meanings := self._status_meanings(text, use):
                     yield self._choice("status", text, meanings)
 
@@ -257,7 +258,7 @@ class Choices(Columns):
         Such a flag may mean refused, timed out or not found, or be a default value that means nothing."""
         use = self._flag_use()
         failure_texts = set()
-        for f, text in use.unclear:
+        for f, text in use.not_true_counts:
             is_mapped = text in self._given.values.get(f"{f}:success", ())
             is_unrecognized = bool(text) and not self._known_meaning("success", text)
             if is_mapped or is_unrecognized:
@@ -282,7 +283,7 @@ class Choices(Columns):
     def _failure_flags(self, use: FlagUse, texts: set[str]) -> Iterator[Choice]:
         """Yields whether the flags that mark failed updates mean a definite failure, or possibly a timeout."""
         # A failure is definite if another field would record a timeout, or if the flag is the system's response.
-        has_errors = any(self.texts(self.mapping.fields.get("error")))
+        has_errors = any(self._role_texts("error"))
         is_definite = self._has_status or has_errors or use.is_response or "unknown" in self.mapping.fields
         for text in sorted(texts):
             fails_by_default = bool(text) and (is_definite or "success" in self._given.fields)
@@ -296,7 +297,7 @@ class Choices(Columns):
         not_true = {text for text, meaning in meanings.items() if meaning in ("false", None)}
         without_error = Counter(compress(pairs, self._completed_without_error()))
         return FlagUse(
-            unclear={(f, text): count for (f, text), count in without_error.items() if f and text in not_true},
+            not_true_counts={(f, text): count for (f, text), count in without_error.items() if f and text in not_true},
             true_on={f for f, text in set(pairs) if meanings[text] == "true"},
             with_results=set(compress(pairs, self.informative)),
             omits_false=all(meaning in ("true", None) for text, meaning in meanings.items() if text),
@@ -312,12 +313,11 @@ class Choices(Columns):
 
     def _errors(self) -> Iterator[Choice]:
         """Yields the choices about error texts. One may mean no error, a definite failure, or a missing key."""
-        texts = self.texts(self.mapping.fields["error"])
+        texts = self._role_texts("error")
         no_error = self._texts_for_no_error(texts)
         for text in sorted(no_error):  # a choice with one option is applied, and so needs no subject or meaning
-            yield Choice(
-                subject="", options=[Option((f"error.null={as_pattern(_message_pattern(text))}",), meaning="")]
-            )
+            entry = f"error.null={as_pattern(_message_pattern(text))}"
+            yield Choice(subject="", options=[Option((entry,), meaning="")])
         kinds_by_pattern: dict[str, set[str]] = {}
         for f, text, key in compress(zip(self.kinds, texts, self.keys, strict=True), map(bool, texts)):
             if f and text not in no_error and self._is_undeclared("error", text, f):
@@ -381,23 +381,17 @@ class Choices(Columns):
         """Finds the strings, and -1, that operations returned although nothing wrote them.
 
         Returns one example for each pattern, as in {"no key *": "No key k1"}."""
-        of_updates = compress(self.role("output"), self.is_update)
-        ordinary = {None, "", 0, True}  # empty responses and booleans; False equals 0
+        update_responses = compress(self.role("output"), self.is_update)
         are_values_scalar = any(self.informative) and not any(map(_is_list_or_object, written))
-
-        def may_be_placeholder(response: Any) -> bool:
-            if not isinstance(response, str):
-                return bool(response == -1)
-            if _is_list_or_object(response):
-                return are_values_scalar and response in self._unwritten_results
-            return True
-
-        responses = {*self._unwritten_results, *of_updates} - self.written - ordinary
-        return {
-            _message_pattern(spelling(response)): str(response)
-            for response in responses
-            if may_be_placeholder(response)
-        }
+        examples = {}
+        for response in {*self._unwritten_results, *update_responses} - self.written - {""}:
+            if isinstance(response, str) and _is_list_or_object(response):
+                may_be_placeholder = are_values_scalar and response in self._unwritten_results
+            else:
+                may_be_placeholder = isinstance(response, str) or response == -1
+            if may_be_placeholder:
+                examples[_message_pattern(spelling(response))] = str(response)
+        return examples
 
     @cached_property
     def _unwritten_results(self) -> set[Any]:

@@ -40,6 +40,42 @@ class GroupEvidence(NamedTuple):
     """The field's values on reads that evidently succeeded."""
 
 
+def _suspects(evidence: GroupEvidence) -> list[Group]:
+    """Returns the groups that may not have succeeded."""
+    return sorted(group for group in evidence.sizes if _is_suspect(group, evidence))
+
+
+def _is_suspect(group: Group, evidence: GroupEvidence) -> bool:
+    if likely_meaning(group.text) in NOT_OK:
+        return True
+    if likely_meaning(group.text) == "ok" and group.text not in FLAGS:
+        return False
+    siblings = [other for other in evidence.sizes if other.f == group.f and other != group]
+    if group.text not in evidence.success_texts:
+        return bool(siblings) or _may_all_have_failed(group, evidence)
+    # Successful reads have this value too. But if reads have won=no, and a cas has won=no or won=yes, then "yes" may
+    # be the mark of a successful cas.
+    if not group.is_update or all(sibling.text in evidence.success_texts for sibling in siblings):
+        return False
+    is_majority = evidence.sizes[group] > sum(evidence.sizes[sibling] for sibling in siblings)
+    evidently_succeeded = is_majority and evidence.read_back[group] >= MIN_EVIDENCE
+    return not evidently_succeeded
+
+
+def _may_all_have_failed(group: Group, evidence: GroupEvidence) -> bool:
+    """Returns True if a value that all operations of one kind share may be a failure, rather than their name."""
+    update_texts = {other.text for other in evidence.sizes if other.is_update}
+    varies_on_updates = len(update_texts) > 1
+    if not group.is_update:
+        return varies_on_updates and group.text in update_texts
+    if group.f in CONDITIONAL and group.text in FLAGS and is_response(evidence.sizes):
+        return True
+    if evidence.read_back[group] or names_operation(group):
+        return False
+    may_be_cas_response = group.f == "cas" and bool(group.text)
+    return varies_on_updates or group.text in FLAGS or may_be_cas_response
+
+
 def failure_options(name: str, evidence: GroupEvidence, *, lenient: bool) -> Iterator[Option]:
     """Yields an option for each value that may mark updates without effect."""
     failed = [group for group in _suspects(evidence) if _may_have_had_no_effect(group, evidence)]
@@ -61,7 +97,7 @@ def unknown_outcome_options(name: str, evidence: GroupEvidence) -> Iterator[Opti
     successes = [text for text in texts if likely_meaning(text) not in NOT_OK]
     if successes and len(set(texts)) > 1:
         combinations = [tuple(group for group in suspects if group.text != success) for success in successes]
-    else:
+    else:  # no value can tell successes from the other operations
         combinations = [tuple(suspects)]
     for groups in dict.fromkeys(combinations):
         if groups:
@@ -71,41 +107,6 @@ def unknown_outcome_options(name: str, evidence: GroupEvidence) -> Iterator[Opti
 
 def _entries(name: str, outcome: str, groups: Iterable[Group]) -> tuple[str, ...]:
     return tuple(f"{group.f}:{outcome}={name}={as_pattern(group.text)}" for group in groups)
-
-
-def _suspects(evidence: GroupEvidence) -> list[Group]:
-    """Returns the groups that may not have succeeded."""
-    return sorted(group for group in evidence.sizes if _is_suspect(group, evidence))
-
-
-def _is_suspect(group: Group, evidence: GroupEvidence) -> bool:
-    if likely_meaning(group.text) in NOT_OK:
-        return True
-    if likely_meaning(group.text) == "ok" and group.text not in FLAGS:
-        return False
-    siblings = [other for other in evidence.sizes if other.f == group.f and other != group]
-    if group.text not in evidence.success_texts:
-        return bool(siblings) or _may_all_have_failed(group, evidence)
-    # Successful reads have this value too. But if reads have won=no, and a cas has won=no or won=yes, then "yes" may
-    # be the mark of a successful cas.
-    if not group.is_update or all(sibling.text in evidence.success_texts for sibling in siblings):
-        return False
-    is_majority = evidence.sizes[group] > sum(evidence.sizes[sibling] for sibling in siblings)
-    return not (is_majority and evidence.read_back[group] >= MIN_EVIDENCE)
-
-
-def _may_all_have_failed(group: Group, evidence: GroupEvidence) -> bool:
-    """Returns True if a value that all operations of one kind share may be a failure, rather than their name."""
-    update_texts = {other.text for other in evidence.sizes if other.is_update}
-    varies_on_updates = len(update_texts) > 1
-    if not group.is_update:
-        return varies_on_updates and group.text in update_texts
-    if group.f in CONDITIONAL and group.text in FLAGS and is_response(evidence.sizes):
-        return True
-    if evidence.read_back[group] or names_operation(group):
-        return False
-    may_be_cas_response = group.f == "cas" and bool(group.text)
-    return varies_on_updates or group.text in FLAGS or may_be_cas_response
 
 
 def is_response(groups: Collection[Group]) -> bool:

@@ -324,16 +324,14 @@ def role_of(name: str) -> str | None:
     if _role_of_whole_name(name) or not parent:
         return _role_of_whole_name(name)
     role = _role_of_whole_name(member)
-    side = _role_of_whole_name(
-        parent.partition(".")[0]
-    )  # the role of the outermost parent, such as "input" or "output"
+    parent_role = _role_of_whole_name(parent.partition(".")[0])  # of the outermost parent
     if role == "value":
-        return side if side in ("input", "output") else None
+        return parent_role if parent_role in ("input", "output") else None
     if role in ("f", "type", "key", "expected", "new"):
-        return None if side == "output" else role
+        return None if parent_role == "output" else role
     if role in ("status", "success", "error", "offset"):
-        return None if side == "input" else role
-    return role if role in ("process", "start", "end") and side is None else None
+        return None if parent_role == "input" else role
+    return role if role in ("process", "start", "end") and parent_role is None else None
 
 
 @lru_cache(maxsize=1024)

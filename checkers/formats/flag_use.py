@@ -17,7 +17,7 @@ from raftstorm.checkers.readings import MIN_EVIDENCE
 
 @dataclass(frozen=True)
 class FlagUse:
-    unclear: dict[tuple[str, str], int]
+    not_true_counts: dict[tuple[str, str], int]
     """By (f, text), the number of operations that completed without an error, although their flag is not true."""
     true_on: set[str]
     """The operations whose flag is ever true."""
@@ -39,7 +39,7 @@ class FlagUse:
         if not self.true_on and not self.has_cas:
             return False
         # On other operations, a few false flags may be real failures. Many are the default of a field that is unused.
-        false_flags = sum(count for (f, text), count in self.unclear.items() if text and f not in CONDITIONAL)
+        false_flags = sum(count for (f, text), count in self.not_true_counts.items() if text and f not in CONDITIONAL)
         return bool(self.with_results) or false_flags == 0 or false_flags >= MIN_EVIDENCE
 
     def is_unset(self, text: str) -> bool:
@@ -52,8 +52,8 @@ class FlagUse:
         return f in self.true_on or f in CONDITIONAL
 
     def never_true_update_meanings(self, f: str, text: str) -> list[str]:
-        """That all updates of one kind failed is plausible only if they are few."""
-        return ["null"] if self.is_response or self.unclear[f, text] >= MIN_EVIDENCE else ["null", "fail", "info"]
+        too_many_to_be_failures = self.not_true_counts[f, text] >= MIN_EVIDENCE
+        return ["null"] if self.is_response or too_many_to_be_failures else ["null", "fail", "info"]
 
     def read_meanings(self, f: str, text: str, *, has_few_results: bool, may_be_absent: bool) -> list[str]:
         if f not in self.true_on:  # the flag is never true on such reads, so it may not apply to them
@@ -61,8 +61,9 @@ class FlagUse:
                 return ["null"]
             if (f, text) in self.with_results:
                 return ["null", "info"] if has_few_results else ["null"]
-        marks_failed_writes = any(name in self.true_on and _is_unconditional_update(name) for name, _ in self.unclear)
-        if marks_failed_writes and self.unclear[f, text] > 1:
+        varies_on = self.true_on & {name for name, _ in self.not_true_counts}
+        marks_failed_writes = any(map(_is_unconditional_update, varies_on))
+        if marks_failed_writes and self.not_true_counts[f, text] > 1:
             return ["fail"]
         return ["fail", "absent"] if may_be_absent else ["fail"]
 

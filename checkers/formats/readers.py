@@ -30,11 +30,7 @@ from raftstorm.checkers.formats.edn import read_elements
 from raftstorm.checkers.formats.edn_records import transcode_large
 from raftstorm.checkers.formats.field_map import FieldMap, normal_name
 from raftstorm.checkers.formats.file_decoding import decode_utf8, reject_large
-from raftstorm.checkers.formats.history_builder import (
-    NO_OPERATIONS,
-    ReadOptions,
-    reject_unusable_values,
-)
+from raftstorm.checkers.formats.history_builder import NO_OPERATIONS, ReadOptions, reject_unusable_values
 from raftstorm.checkers.formats.jepsen_log import log_events
 from raftstorm.checkers.formats.json_objects import decode_json
 from raftstorm.checkers.formats.layouts import drop_zero_values, name_completions, split_objects, without_markers
@@ -124,22 +120,24 @@ def read_table(format: str, table: Table, **options: Unpack[ReadOptions]) -> His
     given.exact_operations = options["verbatim"] or format == "raftstorm"
     if format == CONVERTED and options.get("ignore_nil_reads") is None:
         options["ignore_nil_reads"] = False
-    table, remark = (table, "") if format == CONVERTED else without_markers(table, given)
+    remark = ""
+    if format != CONVERTED:
+        table, remark = without_markers(table, given)
     return _Interpretation(format, table, given, options).history().with_remark(remark)
 
 
 class _Interpretation:
     """Builds a history from a table and the user's mapping.
 
-    The constructor infers `_mapping` from the user's `_given` entries, and `history` uses it to find the open choices.
-    `_read` then builds each reading from `_given`, the `_inferred` entries, and the entries of that reading's options.
+    1. The constructor infers a provisional `_mapping` from the user's `_given` entries.
+    2. `_first_reading` uses that mapping to normalize the table and to find the open choices.
+    3. `_read` infers a new mapping for each reading, from `_given`, `_inferred_entries` and the reading's options.
 
     A `trial` tests a mapping before it is suggested to the user, and makes no suggestions of its own."""
 
     def __init__(self, format: str, table: Table, given: FieldMap, options: ReadOptions, trial: bool = False) -> None:
         self._format, self._given, self._options, self._trial = format, given, options, trial
-        self._decoded = table
-        """The table as it was decoded. A trial starts from it."""
+        self._original_table = table
         self._table = table.copy()
         """The working copy, which `split_objects` and `_normalize_table` rewrite."""
         self._builtin = not options["verbatim"]
@@ -151,46 +149,49 @@ class _Interpretation:
         else:
             self._home_made = format in ("csv", "json-rows", "porcupine-json")
 
-        members = split_objects(self._table, given, automatic=self._home_made, values=self._builtin)
-        self._clients = self._table.clients(given.completed(self._table.columns).fields.get("process"))
+        nested_fields = split_objects(self._table, given, automatic=self._home_made, values=self._builtin)
+        self._client_rows = self._table.clients(given.completed(self._table.columns).fields.get("process"))
         """The records of clients, without those of the nemesis."""
-        if not self._clients.lines:
+        if not self._client_rows.lines:
             raise HistoryError(table.lines[0] if table.lines else 1, NO_OPERATIONS)
-        self._mapping = infer_map(self._clients, given)
-        self._inferred: list[str] = []
+        self._mapping = infer_map(self._client_rows, given)
+        self._inferred_entries: list[str] = []
         """The --map entries that follow from the data, whatever the reading."""
-        self._infer_from_values(members)
+        self._infer_from_values(nested_fields)
 
-    def _infer_from_values(self, members: Iterable[str]) -> None:
-        """Infers what the event types mean, and which `members` of objects, such as `req.v`, hold the values."""
+    def _infer_from_values(self, nested_fields: Iterable[str]) -> None:
+        """Infers what the event types mean, and which nested fields, such as `req.v`, hold the values."""
         if self._home_made and not self._mapping.has_rows:
-            self._add_inferred(likely_types(self._clients, self._mapping))
-        if unused_members := self._mapping.unused(members):
+            self._add_inferred(likely_types(self._client_rows, self._mapping))
+        if candidates := self._mapping.unused(nested_fields):
             with suppress(HistoryError):
-                self._add_inferred(likely_values(self._clients, self._mapping, unused_members))
+                self._add_inferred(likely_values(self._client_rows, self._mapping, candidates))
 
     def _add_inferred(self, entries: Iterable[str]) -> None:
-        self._inferred += entries
-        self._mapping = self._mapping.extended(self._inferred)
+        self._inferred_entries += entries
+        self._mapping = self._mapping.extended(self._inferred_entries)
 
     def history(self) -> History:
         try:
             return self._first_reading()
         except HistoryError as error:
             if option := self._suggestion():
-                raise HistoryError(error.line, f"{error.reason}; try {option}") from None
-            if _NEEDS_MAP.search(error.reason):
-                raise HistoryError(error.line, f"{error.reason}; {describe_fields(self._clients)}; {WAY_OUT}") from None
-            raise HistoryError(error.line, f"{error.reason}; {WAY_OUT}" if self._home_made else error.reason) from None
+                advice = f"; try {option}"
+            elif _NEEDS_MAP.search(error.reason):
+                advice = f"; {describe_fields(self._client_rows)}; {WAY_OUT}"
+            else:
+                advice = f"; {WAY_OUT}" if self._home_made else ""
+            raise HistoryError(error.line, error.reason + advice) from None
 
     def _suggestion(self) -> str:
         """Returns a --map option that was tried and reads the file plausibly, or an empty string."""
         if self._trial:
             return ""
         with suppress(BadOption, HistoryError):
-            if entries := likely_entries(self._clients, self._mapping):
+            if entries := likely_entries(self._client_rows, self._mapping):
                 given = self._given.extended(entries)
-                history = _Interpretation(self._format, self._decoded, given, self._options, trial=True).history()
+                trial = _Interpretation(self._format, self._original_table, given, self._options, trial=True)
+                history = trial.history()
                 if not (history.doubt or history.rival):
                     return self._given.option(*entries)
         return ""
@@ -198,7 +199,7 @@ class _Interpretation:
     def _first_reading(self) -> History:
         """Returns the history with the likeliest option of every choice, and with remarks on what was not used."""
         mapping = deepcopy(self._mapping)  # the steps below add entries, which must not reach `_suggestion`
-        unmatched_remark = _unmatched_entries_remark(self._clients, mapping)
+        unmatched_remark = _unmatched_entries_remark(self._client_rows, mapping)
         name_choices = name_numbered_operations(self._table, mapping) if self._format == "porcupine-json" else []
         self._normalize_table(mapping)
         clients = self._table.clients(mapping.fields.get("process"))
@@ -254,7 +255,7 @@ class _Interpretation:
             self._options = self._options | {"ignore_nil_reads": False}
         settled_choices = [choice for choice in choices if len(choice.options) == 1]
         open_choices = [choice for choice in choices if len(choice.options) > 1]
-        self._inferred += _likeliest_entries(settled_choices)
+        self._inferred_entries += _likeliest_entries(settled_choices)
         history = self._read(_likeliest_entries(open_choices))
         if columns is None:
             return history
@@ -283,8 +284,8 @@ class _Interpretation:
 
     def _read(self, entries: Sequence[str]) -> History:
         """Builds the history with these further --map entries."""
-        given = self._given.extended([*self._inferred, *entries])
-        mapping = infer_map(self._clients, given)
+        given = self._given.extended([*self._inferred_entries, *entries])
+        mapping = infer_map(self._client_rows, given)
         options = self._options.copy()
         marks_missing_keys = any("absent" in meanings.values() for meanings in given.values.values())
         if marks_missing_keys and options.get("ignore_nil_reads") is None:

@@ -160,11 +160,14 @@ def row_times(table: Table, mapping: FieldMap) -> tuple[list[int | None], list[i
     times, resolution = add_durations(column, translate_column(table, mapping, "duration"), table.lines, units, sign)
     recorded, derived = times[:count], times[count:]
     if mapping.settings.get("round") == "down":
-        _widen(derived, recorded, table.hashable(mapping.fields.get("process")), step=resolution, sign=sign)
+        processes = table.hashable(mapping.fields.get("process"))
+        _lengthen_durations(derived, recorded, processes, step=resolution, sign=sign)
     return (recorded, derived) if role == "start" else (derived, recorded)
 
 
-def _widen(derived: list[Any], recorded: Sequence[Any], processes: Sequence[Any], *, step: int, sign: int) -> None:
+def _lengthen_durations(
+    derived: list[Any], recorded: Sequence[Any], processes: Sequence[Any], *, step: int, sign: int
+) -> None:
     """Makes up for durations that were rounded down, by moving each `derived` time in place by up to `step`.
 
     If `sign` is 1, the derived times are ends. An end moves later, but stays before the client's next start.
@@ -190,10 +193,9 @@ def extract_arguments(records: Sequence[Record], table: Table, mapping: FieldMap
     arguments = translate_column(table, mapping, "input")
     if mapping.fields.keys().isdisjoint(("expected", "new")):
         return arguments
-    rows = zip(
-        records, translate_column(table, mapping, "expected"), translate_column(table, mapping, "new"), strict=True
-    )
-    for row, (record, expected, new) in enumerate(rows):
+    expected_values = translate_column(table, mapping, "expected")
+    new_values = translate_column(table, mapping, "new")
+    for row, (record, expected, new) in enumerate(zip(records, expected_values, new_values, strict=True)):
         has_only_new = expected is None and arguments[row] is None and record.value is None
         if record.f == "cas" and "expected" in mapping.fields:
             arguments[row] = [expected, _extract_new_value(record, mapping, new, arguments[row])]
@@ -215,6 +217,11 @@ def _extract_new_value(cas: Record, mapping: FieldMap, new: Any, input_value: An
     if cas.value == new and not value_is_response:
         cas.value = None
     return new
+
+
+def marks_completions(mapping: FieldMap) -> bool:
+    """Returns True if a type such as Finish is mapped to ok. Such a type may mean only that an operation is over."""
+    return any(meaning == "ok" and text not in OUTCOMES for text, meaning in mapping.values.get("type", {}).items())
 
 
 def apply_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap) -> None:
@@ -307,11 +314,6 @@ def _apply_false_flag(record: Record, mapping: FieldMap, *, is_stated: bool) -> 
     else:
         why = f"the outcome is ok but {mapping.fields['success']!r} is false: record a failed {record.f} as fail"
         raise HistoryError(record.line, why)
-
-
-def marks_completions(mapping: FieldMap) -> bool:
-    """Returns True if a type such as Finish is mapped to ok. Such a type may mean only that an operation is over."""
-    return any(meaning == "ok" and text not in OUTCOMES for text, meaning in mapping.values.get("type", {}).items())
 
 
 def event_records(table: Table, mapping: FieldMap, *, order: str | None) -> list[Record]:

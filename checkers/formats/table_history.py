@@ -7,11 +7,7 @@ from typing import Any
 
 from raftstorm.checkers.events import MAX_TIME_NS
 from raftstorm.checkers.formats.field_map import FieldMap, spellings
-from raftstorm.checkers.formats.history_builder import (
-    EVENT_NS,
-    ReadOptions,
-    build_history,
-)
+from raftstorm.checkers.formats.history_builder import EVENT_NS, ReadOptions, build_history
 from raftstorm.checkers.formats.micro_operations import elle_records, has_only_completions
 from raftstorm.checkers.formats.operation_rows import row_records
 from raftstorm.checkers.formats.records import Record, event_records

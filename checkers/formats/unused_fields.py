@@ -44,8 +44,8 @@ _PLACES: Final = frozenset(
 )
 
 
-class _Mixing(NamedTuple):
-    """Counts the reads like this one: a read of x has shard=a, but the latest update of x has shard=b."""
+class _CrossingReads(NamedTuple):
+    """Counts the reads that cross a split by `shard`: a read of x has shard=a, but its latest update has shard=b."""
 
     total: int
     saw_other: int
@@ -187,14 +187,14 @@ class UnusedFields(Choices):
         if not self._splits_keys(name, split_keys):
             return []
         rows = self._sample_in_time_order()
-        mixing = self._count_mixing(split_keys, rows)
+        crossing = self._count_crossing_reads(split_keys, rows)
         min_saw_other = 2 if self._is_like_an_epoch(name, rows) else MIN_EVIDENCE
-        if mixing.saw_other >= min_saw_other and mixing.saw_other > 2 * mixing.saw_own:
+        if crossing.saw_other >= min_saw_other and crossing.saw_other > 2 * crossing.saw_own:
             return []  # reads keep returning updates that have another value in the field
         needs_evidence = self._states_outcomes and not self._is_too_short_for_evidence()
         if needs_evidence and self._is_one_shared_object(name, rows):
             return []
-        return [self._key_option(name, mixing, needs_evidence=needs_evidence)]
+        return [self._key_option(name, crossing, needs_evidence=needs_evidence)]
 
     def _sample_in_time_order(self) -> list[int]:
         """Returns the first rows, sorted by their start times if they have any."""
@@ -210,16 +210,16 @@ class UnusedFields(Choices):
         numbers = as_times([texts[row] for row in rows])
         return bool(numbers) and numbers == sorted(numbers) and not self._is_too_short_for_evidence()
 
-    def _key_option(self, name: str, mixing: _Mixing, *, needs_evidence: bool) -> Option:
+    def _key_option(self, name: str, crossing: _CrossingReads, *, needs_evidence: bool) -> Option:
         parts = (*self.mapping.key_fields, name)
         # A history that is valid although many reads cross the split shows that the field is no part of the key.
-        crossing_reads = mixing.saw_other if self.is_register else mixing.total
+        evidence_against = crossing.saw_other if self.is_register else crossing.total
         min_saw_own = 2 if needs_evidence else 1
         return Option(
             entries=tuple(f"key={part}" for part in parts),
             meaning="it is part of the key" if len(parts) > 1 else "it is the key",
-            lenient=needs_evidence or crossing_reads >= MIN_EVIDENCE,
-            likeliest=mixing.saw_own >= min_saw_own and mixing.saw_own > 4 * mixing.saw_other,
+            lenient=needs_evidence or evidence_against >= MIN_EVIDENCE,
+            likeliest=crossing.saw_own >= min_saw_own and crossing.saw_own > 4 * crossing.saw_other,
         )
 
     def _splits_keys(self, name: str, split_keys: Sequence[tuple[Any, str]]) -> bool:
@@ -237,7 +237,7 @@ class UnusedFields(Choices):
         groups = self._group_sizes(name, repeat(True))
         return len(groups) == len(self.counts) and (all(map(names_operation, groups)) or not self._has_few_results)
 
-    def _count_mixing(self, split_keys: Sequence[tuple[Any, str]], rows: Iterable[int]) -> _Mixing:
+    def _count_crossing_reads(self, split_keys: Sequence[tuple[Any, str]], rows: Iterable[int]) -> _CrossingReads:
         """`split_keys` has each row's key and its value in the field."""
         total = saw_other = saw_own = 0
         has_reads = not all(self.is_update)
@@ -255,7 +255,7 @@ class UnusedFields(Choices):
                     saw_own += 1
             elif added and (split_keys[row], latest_argument) not in added and _is_listed(latest_argument, result):
                 saw_other += 1  # a read of a set lists an element that was added only under another value
-        return _Mixing(total, saw_other, saw_own)
+        return _CrossingReads(total, saw_other, saw_own)
 
     def _rows_across_split(
         self, split_keys: Sequence[tuple[Any, str]], rows: Iterable[int]

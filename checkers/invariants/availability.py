@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
@@ -27,16 +27,6 @@ ALL: Final = "all operations"
 
 Row = dict[str, Any]
 NamedOperations = Mapping[str, Sequence[Operation]]
-
-
-class _ServedTables(NamedTuple):
-    """The share of operations served and the longest outage, by workload, by replication group and by node."""
-
-    workloads: list[Row]
-    groups: list[Row]
-    nodes: list[Row]
-    width_s: float
-    """The width of the time buckets in the rows."""
 
 
 @dataclass(frozen=True)
@@ -58,12 +48,15 @@ class Availability:
         operations = _measured_operations(recording.history)
         by_group = operations_by_group(operations, recording.statuses)
         recovery = Recovery(operations, nemesis, injected_faults(nemesis, operations, recording.exits))
-        findings = Findings()
+        end_ns = max((op.done_ns for op in operations), default=0)
 
-        served = self._measure_service(operations, by_group, recovery.pauses)
-        for row in served.workloads:
+        findings = Findings()
+        by_workload = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
+        workload_rows = _served_rows(by_workload or {ALL: operations}, end_ns, recovery.pauses)
+        for row in workload_rows:
             self._check_limits(findings, row["name"], row)
-        for row in served.groups:
+        group_rows = _served_rows(by_group, end_ns, recovery.pauses)
+        for row in group_rows:
             self._check_limits(findings, f"group {row['name']}", row)
         budget.spend()
 
@@ -74,31 +67,16 @@ class Availability:
             self.name,
             self._guarantee(),
             operations=len(operations),
-            workloads=served.workloads,
-            nodes=served.nodes,
-            width_s=served.width_s,
+            workloads=workload_rows,
+            nodes=_served_rows(_by_node(operations), end_ns, recovery.pauses),
+            width_s=width_s(end_ns),
             normal_per_s=recovery.normal,
             recovery=recovery_rows,
             warnings=warnings,
             recovery_by_kind=by_kind(recovery_rows),
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
-            groups=served.groups,
-        )
-
-    def _measure_service(
-        self, operations: Sequence[Operation], by_group: NamedOperations, load_pauses: Sequence[Period]
-    ) -> _ServedTables:
-        end_ns = max((op.done_ns for op in operations), default=0)
-        width = width_s(end_ns)
-        pauses = [Gap(*pause) for pause in load_pauses]
-
-        def table(parts: NamedOperations) -> list[Row]:
-            return [served_row(name, part, width, end_ns, pauses) for name, part in parts.items()]
-
-        by_workload = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
-        return _ServedTables(
-            table(by_workload or {ALL: operations}), table(by_group), table(_by_node(operations)), width
+            groups=group_rows,
         )
 
     def _check_recoveries(self, findings: Findings, rows: Sequence[Mapping[str, Any]], recovery: Recovery) -> list[str]:
@@ -141,6 +119,12 @@ def _measured_operations(history: History) -> Sequence[Operation]:
     """Leaves out the operations from the final restart on. The harness stops all nodes there, which is no outage."""
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), PENDING)
     return [op for op in without_follower_rejections(history.operations) if op.invoked < restart]
+
+
+def _served_rows(parts: NamedOperations, end_ns: int, load_pauses: Sequence[Period]) -> list[Row]:
+    """Returns each part's longest outage and its share of operations served, in time buckets of `width_s`."""
+    pauses = [Gap(*pause) for pause in load_pauses]
+    return [served_row(name, part, width_s(end_ns), end_ns, pauses) for name, part in parts.items()]
 
 
 def _slowest_recoveries(cluster: Recovery, by_group: NamedOperations, nemesis: Sequence[Event]) -> list[Row]:

@@ -44,50 +44,6 @@ def report_calls(findings: Findings, key: str | None, kind: str, text: str, *cal
     findings.report(kind, text, *cast("Sequence[Operation]", calls), key=key)  # it reads only `invoked`
 
 
-class CommittedOffsets:
-    """The commits and fetches of one log. They are added in order of invocation."""
-
-    def __init__(self, key: str | None, findings: Findings) -> None:
-        self._key = key
-        self._findings = findings
-        self._commits: list[Call] = []
-        self._fetches: list[Call] = []
-
-    def add(self, op: Operation) -> None:
-        if op.f == "commit-offset" and op.outcome is not EventType.FAIL:
-            self._commits.append(Call.of(op, op.value))
-        elif op.f == "fetch-offset" and op.outcome is EventType.OK:
-            self._fetches.append(Call.of(op, op.value))
-
-    def has_unfetched_commit(self) -> bool:
-        last_fetch = self._fetches[-1].invoked if self._fetches else -1
-        return any(commit.outcome is EventType.OK and commit.returned > last_fetch for commit in self._commits)
-
-    def check(self) -> None:
-        by_offset = _CommitsByOffset(self._commits)
-        pending = deque(sorted(self._commits, key=lambda commit: commit.returned))
-        completed = _HighestCommits()
-        for fetch in self._fetches:
-            while pending and pending[0].returned < fetch.invoked:
-                completed.add(pending.popleft())
-            stored_at = by_offset.last_return(fetch.value, begun_before=fetch.returned)
-            self._check_fetch(fetch, stored_at, completed)
-
-    def _check_fetch(self, fetch: Call, stored_at: int | None, completed: _HighestCommits) -> None:
-        """`stored_at` is the last event at which a commit can have stored the fetched offset, if any commit can."""
-        found_nothing = fetch.value is None
-        if stored_at is None and not found_nothing:
-            text = f"{fetch} returned {value(fetch.value)}, which nobody had committed"
-            report_calls(self._findings, self._key, "never-committed", text, fetch)
-            return
-        newer = completed.highest() if stored_at is None else completed.highest_after(stored_at)
-        if newer is None:
-            return
-        if found_nothing or newer.value > fetch.value:
-            text = f"{fetch} returned {value(fetch.value)}, after {newer} had stored {newer.value}"
-            report_calls(self._findings, self._key, "lost-commit", text, newer, fetch)
-
-
 class _CommitsByOffset:
     """Finds out by when the commits of an offset had ended."""
 
@@ -131,3 +87,44 @@ class _HighestCommits:
 
     def _position(self, index: int) -> int:
         return bisect_right(self._commits, index, key=lambda op: op.invoked)
+
+
+class CommittedOffsets:
+    """The commits and fetches of one log. They are added in order of invocation."""
+
+    def __init__(self, key: str | None, findings: Findings) -> None:
+        self._key = key
+        self._findings = findings
+        self._commits: list[Call] = []
+        self._fetches: list[Call] = []
+
+    def add(self, op: Operation) -> None:
+        if op.f == "commit-offset" and op.outcome is not EventType.FAIL:
+            self._commits.append(Call.of(op, op.value))
+        elif op.f == "fetch-offset" and op.outcome is EventType.OK:
+            self._fetches.append(Call.of(op, op.value))
+
+    def has_unfetched_commit(self) -> bool:
+        last_fetch = self._fetches[-1].invoked if self._fetches else -1
+        return any(commit.outcome is EventType.OK and commit.returned > last_fetch for commit in self._commits)
+
+    def check(self) -> None:
+        by_offset = _CommitsByOffset(self._commits)
+        pending = deque(sorted(self._commits, key=lambda commit: commit.returned))
+        completed = _HighestCommits()
+        for fetch in self._fetches:
+            while pending and pending[0].returned < fetch.invoked:
+                completed.add(pending.popleft())
+            stored_at = by_offset.last_return(fetch.value, begun_before=fetch.returned)
+            if stored_at is not None:
+                newer = completed.highest_after(stored_at)
+                if newer is not None and (fetch.value is None or newer.value > fetch.value):
+                    self._report("lost-commit", fetch, f"after {newer} had stored {newer.value}", newer)
+            elif fetch.value is not None:
+                self._report("never-committed", fetch, "which nobody had committed")
+            elif commit := completed.highest():  # the fetch found no offset at all
+                self._report("lost-commit", fetch, f"after {commit} had stored {commit.value}", commit)
+
+    def _report(self, kind: str, fetch: Call, problem: str, *commits: Call) -> None:
+        text = f"{fetch} returned {value(fetch.value)}, {problem}"
+        report_calls(self._findings, self._key, kind, text, *commits, fetch)

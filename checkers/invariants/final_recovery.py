@@ -107,80 +107,6 @@ def describe_silence(node: str, silence: Silence, polls: Polls) -> str:
     return f"{text}: {', and '.join(evidence)}" if evidence else text
 
 
-def _check_system_limit(
-    recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
-) -> list[Anomaly]:
-    """Applies the system's own limit. Returns the failure of the whole cluster, or else those of single nodes."""
-    assert run.recovery is not None
-    limit_s = run.recovery.limit_s
-    restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
-    last_disturbance = restarts[-1] if restarts else healed
-    ended_before_hook = run.recovery.assisted and (run.final_reads_ns or 0) < last_disturbance.time
-    if ended_before_hook:
-        return []
-    silences = track_silences(recording, run)
-    # Only requests after the healing have a timeout long enough to tell a stuck node from a slow one.
-    silence_anomalies = {
-        node: _silence_anomaly(node, silence, recording.statuses, limit_s)
-        for node, silence in silences.current().items()
-        if silence.length_s >= limit_s and silence.until_ns > healed.time
-    }
-    leaderless = list(_find_leaderless_groups(recording, last_disturbance, limit_s, slack_s=POLL_GAP_S))
-    has_cluster_recovered = not leaderless and CLUSTER not in silence_anomalies
-    if has_cluster_recovered:
-        return [silence_anomalies[node] for node in sorted(silence_anomalies) if node not in crashed]
-    if crashed or CLUSTER in silences.excused():  # a reported crash, or lost data, explains the cluster's failure
-        return []
-    return leaderless or [silence_anomalies[CLUSTER]]
-
-
-def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
-    text = f"{describe_silence(node, silence, polls)}; the limit is {limit_s:g} s"
-    details = {"time": silence.since_ns, "until": silence.until_ns}
-    if node == CLUSTER:
-        return Anomaly(kind=NO_RECOVERY, text=text, details=details)
-    return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
-
-
-def _check_user_limit(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
-    """Applies the user's limit to the polls between the healing and the final restart."""
-    nemesis = recording.history.nemesis
-    end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
-    yield from _find_leaderless_groups(recording, healed, limit_s, end_ns)
-    polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
-    groups = polled_groups(polls, nemesis)
-    for name, group_polls in _split_by_group(polls).items():
-        after = [poll for poll in group_polls if poll["time"] > healed.time]
-        leaders = _lasting_leaders(after, min(limit_s, SEVERAL_LEADERS_S))
-        if len(groups[name].usual_leaders) == 1 and len(leaders) > 1:
-            text = (
-                f"{' and '.join(leaders)} still claimed to lead{_in_group(name)} "
-                f"{(after[-1]['time'] - healed.time) / NS:.0f} s after all faults were healed; before the first fault "
-                "there was one leader"
-            )
-            yield Anomaly(kind="several-leaders", text=text)
-
-
-def _find_leaderless_groups(
-    recording: Recording, after: Event, limit_s: float, end_ns: float = inf, slack_s: float = 0
-) -> Iterator[Anomaly]:
-    """Yields an anomaly for each group in which no node led or served for `limit_s` after an event.
-
-    Only polls before `end_ns` count. If a group never recovered, its polls may fall short of the limit by `slack_s`."""
-    if after.type is not EventType.OK:
-        return
-    polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
-    for name, group_polls in _split_by_group(polls).items():
-        outage = _outage_after(after, group_polls)
-        if outage is None or not outage.exceeds(limit_s, slack_s):
-            continue
-        operations = recording.history.operations
-        if name:
-            operations = operations_by_group(operations, polls).get(name, ())
-        if not _requests_prove_quorum(operations, after.time, min(outage.recovered_ns, end_ns)):
-            yield outage.to_anomaly(name, limit_s)
-
-
 class _Outage(NamedTuple):
     """The polls from the healing or the final restart until a node of the group first led or served."""
 
@@ -213,6 +139,79 @@ def _outage_after(start: Event, polls: Polls) -> _Outage | None:
     recovered_ns = next((time for time in serving_ns if time > start.time), inf)
     outage_polls = [poll for poll in polls if start.time < poll["time"] < recovered_ns]
     return _Outage(start, outage_polls, recovered_ns) if has_served_before and outage_polls else None
+
+
+def _find_leaderless_groups(
+    recording: Recording, after: Event, limit_s: float, end_ns: float = inf, slack_s: float = 0
+) -> Iterator[Anomaly]:
+    """Yields an anomaly for each group in which no node led or served for `limit_s` after an event.
+
+    Only polls before `end_ns` count. If a group never recovered, its polls may fall short of the limit by `slack_s`."""
+    if after.type is not EventType.OK:
+        return
+    polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
+    for name, group_polls in _split_by_group(polls).items():
+        outage = _outage_after(after, group_polls)
+        if outage is None or not outage.exceeds(limit_s, slack_s):
+            continue
+        operations = recording.history.operations
+        if name:
+            operations = operations_by_group(operations, polls).get(name, ())
+        if not _requests_prove_quorum(operations, after.time, min(outage.recovered_ns, end_ns)):
+            yield outage.to_anomaly(name, limit_s)
+
+
+def _check_user_limit(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
+    """Applies the user's limit to the polls between the healing and the final restart."""
+    nemesis = recording.history.nemesis
+    end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
+    yield from _find_leaderless_groups(recording, healed, limit_s, end_ns)
+    polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
+    groups = polled_groups(polls, nemesis)
+    for name, group_polls in _split_by_group(polls).items():
+        after = [poll for poll in group_polls if poll["time"] > healed.time]
+        leaders = _lasting_leaders(after, min(limit_s, SEVERAL_LEADERS_S))
+        if len(groups[name].usual_leaders) == 1 and len(leaders) > 1:
+            text = (
+                f"{' and '.join(leaders)} still claimed to lead{_in_group(name)} "
+                f"{(after[-1]['time'] - healed.time) / NS:.0f} s after all faults were healed; before the first fault "
+                "there was one leader"
+            )
+            yield Anomaly(kind="several-leaders", text=text)
+
+
+def _check_system_limit(
+    recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
+) -> list[Anomaly]:
+    """Applies the system's own limit. Returns the failure of the whole cluster, or else those of single nodes."""
+    assert run.recovery is not None
+    limit_s = run.recovery.limit_s
+    restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
+    last_disturbance = restarts[-1] if restarts else healed
+    if run.recovery.assisted and (run.final_reads_ns or 0) < last_disturbance.time:
+        return []  # the system needs the hook before the final reads to recover, and the run ended without it
+    silences = track_silences(recording, run)
+    # Only requests after the healing have a timeout long enough to tell a stuck node from a slow one.
+    silence_anomalies = {
+        node: _silence_anomaly(node, silence, recording.statuses, limit_s)
+        for node, silence in silences.current().items()
+        if silence.length_s >= limit_s and silence.until_ns > healed.time
+    }
+    leaderless = list(_find_leaderless_groups(recording, last_disturbance, limit_s, slack_s=POLL_GAP_S))
+    has_cluster_recovered = not leaderless and CLUSTER not in silence_anomalies
+    if has_cluster_recovered:
+        return [silence_anomalies[node] for node in sorted(silence_anomalies) if node not in crashed]
+    if crashed or CLUSTER in silences.excused():  # a reported crash, or lost data, explains the cluster's failure
+        return []
+    return leaderless or [silence_anomalies[CLUSTER]]
+
+
+def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
+    text = f"{describe_silence(node, silence, polls)}; the limit is {limit_s:g} s"
+    details = {"time": silence.since_ns, "until": silence.until_ns}
+    if node == CLUSTER:
+        return Anomaly(kind=NO_RECOVERY, text=text, details=details)
+    return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
 
 
 def _split_by_group(polls: Polls) -> Mapping[str, Polls]:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from itertools import groupby
+from itertools import groupby, pairwise
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
@@ -138,17 +138,15 @@ def _is_grant(op: Operation) -> bool:
 
 
 def _holder_changes(operations: Iterable[Operation]) -> Iterator[_Change]:
-    """Yields the changes of holder, newest first."""
+    """Yields the changes of holder, newest first. If grants share a token, that is another checker's finding."""
     grants = sorted(filter(_is_grant, operations), key=lambda op: op.value, reverse=True)
-    successor: Operation | None = None  # the grant of the next greater token
+    grants_by_token = (list(group) for _, group in groupby(grants, key=lambda op: op.value))
     witness: Operation | None = None  # the first response among the grants of all greater tokens
-    for _, same_token in groupby(grants, key=lambda op: op.value):
-        holders = list(same_token)  # several only where tokens are used twice, which is another checker's finding
-        if successor is not None and witness is not None:
-            yield from (_Change(holder, successor, witness) for holder in holders)
-        candidates = holders if witness is None else [*holders, witness]
+    for successors, holders in pairwise(grants_by_token):
+        candidates = successors if witness is None else [*successors, witness]
         witness = min(candidates, key=lambda op: op.done_ns)
-        successor = holders[-1]
+        for holder in holders:
+            yield _Change(holder, successors[-1], witness)
 
 
 def _releases_by_token(operations: Iterable[Operation]) -> dict[int | None, Sequence[Operation]]:

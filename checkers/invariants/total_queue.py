@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict, deque
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import asdict, dataclass, field, replace
+from functools import partial
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
@@ -82,7 +83,7 @@ class Queue:
     abandoned: dict[Hashable, list[Operation]] = field(default_factory=lambda: defaultdict(list))
     """For each element, the deliveries that were not acknowledged on purpose."""
     confirmed_until: int = PENDING
-    """Only the elements whose enqueue returned before this event can be called lost (case 4)."""
+    """Only the elements whose enqueue returned before this event can be lost. Later ones may still be on some node."""
 
     @property
     def enqueue_count(self) -> int:
@@ -117,7 +118,8 @@ class TotalQueue:
                 undecided_key = key
         lost_by_key = Counter(missing.enqueue.key for _, missing in lost)
         for queue, missing in lost:
-            _report_lost(findings, queue, missing, lost_by_key, tally.enqueued)
+            describe = partial(_describe_loss, queue, missing, lost_by_key, tally.enqueued)
+            findings.add("lost", describe, key=missing.enqueue.key, element=missing.enqueue.value)
 
         guarantee = AT_LEAST_ONCE if self.at_least_once else GUARANTEE
         unknown = _unknown_reason(tally)
@@ -139,66 +141,6 @@ class TotalQueue:
         if self.last_dequeue_drains and not drains and not queue.abandoned:
             drains = [op for op in queue.empty if op.invoked == operations[-1].invoked]
         return replace(queue, empty=drains, confirmed_until=_confirmed_until(queue, operations, nodes))
-
-
-def doubt_excuses(result: Result, history: History) -> Result:
-    """Applies the limit on excused elements to a valid result of linearizability, which tolerates any number."""
-    timed_out = {f for f, outcomes in count(history.operations).items() if outcomes["info"]}
-    if result.verdict is not Verdict.VALID or timed_out.isdisjoint((*REMOVALS, "drain")):
-        return result
-    tally = _Tally()
-    for operations in by_key(history.operations).values():
-        _classify_elements(read_queue(operations), tally)
-    if "drain" not in timed_out:  # nobody tried to remove the elements that remain
-        tally.unsettled = 0
-    if tally.enqueued and (reason := _unknown_reason(tally)):
-        result.verdict, result.reason = Verdict.UNKNOWN, reason
-    elif warnings := _warnings(tally):
-        result.details["warnings"] = [f"{text}." for text in warnings]
-    return result
-
-
-def _node(op: Operation) -> str | None:
-    return (op.completion or op.invoke).node
-
-
-def _confirmed_until(queue: Queue, operations: Iterable[Operation], nodes: Iterable[str | None]) -> int:
-    """Returns the index of the last event after which the queue was certainly emptied.
-
-    That takes a drain that returned elements, or else an empty result or a `not-leader` from every node."""
-    rejected = [op for op in operations if op.completion and (op.completion.error or "").startswith(NOT_LEADER)]
-    latest: dict[str | None, int] = {}  # for each node, the invocation of its last empty result or rejection
-    for op in (*queue.empty, *rejected):
-        latest[_node(op)] = max(op.invoked, latest.get(_node(op), -1))
-    by_every_node = min((latest.get(node, -1) for node in nodes), default=-1)
-    by_drain_with_elements = max((op.invoked for op in queue.empty if op.value), default=-1)
-    return max(by_every_node, by_drain_with_elements)
-
-
-def _warnings(tally: _Tally) -> list[str]:
-    texts = [_describe_excused(tally)] if tally.excused else []
-    if number := tally.unacknowledged:
-        texts.append(f"{plural(number, 'received element')} counted as dequeued after an unanswered acknowledgement")
-    return texts
-
-
-def _describe_excused(tally: _Tally) -> str:
-    takers = "drains or dequeues" if tally.excused_by_drains else "dequeues"
-    return (
-        f"{tally.excused:,} of {plural(tally.enqueued, 'acknowledged element')} never came out: either lost, "
-        f"or removed by {takers} that got no response"
-    )
-
-
-def _unknown_reason(tally: _Tally) -> str | None:
-    if not tally.enqueued and not tally.dequeued:
-        return "no enqueue was acknowledged and nothing was dequeued"
-    if tally.unsettled:
-        remaining = plural(tally.unsettled, "acknowledged element")
-        return f"{remaining} may remain: the queue was not emptied through every node since"
-    if tally.excused_by_drains or tally.excused > max(FEW_EXCUSED, MAX_EXCUSED_SHARE * tally.enqueued):
-        return _describe_excused(tally)
-    return None
 
 
 def read_queue(operations: Iterable[Operation]) -> Queue:
@@ -244,6 +186,23 @@ def _add_removal(queue: Queue, op: Operation) -> None:
         queue.empty.append(op)
 
 
+def _confirmed_until(queue: Queue, operations: Iterable[Operation], nodes: Iterable[str | None]) -> int:
+    """Returns the index of the last event after which the queue was certainly emptied.
+
+    That takes a drain that returned elements, or else an empty result or a `not-leader` from every node."""
+    rejected = [op for op in operations if op.completion and (op.completion.error or "").startswith(NOT_LEADER)]
+    latest: dict[str | None, int] = {}  # for each node, the invocation of its last empty result or rejection
+    for op in (*queue.empty, *rejected):
+        latest[_node(op)] = max(op.invoked, latest.get(_node(op), -1))
+    by_every_node = min((latest.get(node, -1) for node in nodes), default=-1)
+    by_drain_with_elements = max((op.invoked for op in queue.empty if op.value), default=-1)
+    return max(by_every_node, by_drain_with_elements)
+
+
+def _node(op: Operation) -> str | None:
+    return (op.completion or op.invoke).node
+
+
 def _check_dequeues(key: str | None, queue: Queue, findings: Findings, *, allow_duplicates: bool) -> None:
     """Reports the elements that came out without having been enqueued, or too often."""
     abandoned = {element: deliveries[-1] for element, deliveries in queue.abandoned.items()}
@@ -253,6 +212,32 @@ def _check_dequeues(key: str | None, queue: Queue, findings: Findings, *, allow_
     for element, takers in queue.taken.items():
         checked_takers = [takers[0]] if allow_duplicates else takers
         _check_taken(key, queue.enqueues.get(element, []), checked_takers, findings)
+
+
+def _check_taken(
+    key: str | None, enqueues: Sequence[Operation], takers: Sequence[Operation], findings: Findings
+) -> None:
+    """Checks that an element's n-th dequeue does not precede its n-th enqueue. Both lists are sorted."""
+    for number, taker in enumerate(takers):
+        if number < len(enqueues) and enqueues[number].invoked < taker.returned:
+            continue
+        sent = [op for op in enqueues if op.invoked < taker.returned]
+        _report_extra_dequeue(findings, key, sent, takers[: number + 1])
+
+
+def _report_extra_dequeue(
+    findings: Findings, key: str | None, sent: Sequence[Operation], takers: Sequence[Operation]
+) -> None:
+    last = takers[-1]
+    if not sent:
+        text = f"process {last.process} dequeued an element {at(last.done_ns)} that was never enqueued"
+        findings.report("unexpected", text, last, key=key)
+        return
+    text = (
+        f"{value(sent[0].value)} was enqueued at most {times(len(sent))} but dequeued {times(len(takers))}, "
+        f"last by process {last.process} {at(last.done_ns)}"
+    )
+    findings.report("duplicated", text, *sent, *takers, key=key)
 
 
 def _classify_elements(queue: Queue, tally: _Tally) -> list[Missing]:
@@ -302,35 +287,21 @@ def _count_and_find_undelivered(queue: Queue, tally: _Tally) -> list[Operation]:
     return undelivered
 
 
-def _check_taken(
-    key: str | None, enqueues: Sequence[Operation], takers: Sequence[Operation], findings: Findings
-) -> None:
-    """Checks that an element's n-th dequeue does not precede its n-th enqueue. Both lists are sorted."""
-    for number, taker in enumerate(takers):
-        if number < len(enqueues) and enqueues[number].invoked < taker.returned:
-            continue
-        sent = [op for op in enqueues if op.invoked < taker.returned]
-        _report_extra_dequeue(findings, key, sent, takers[: number + 1])
-
-
-def _report_lost(findings: Findings, queue: Queue, missing: Missing, lost: Counter[str | None], enqueued: int) -> None:
-    """`lost` counts the lost elements by key, and `enqueued` the acknowledged elements of all queues."""
+def _describe_loss(queue: Queue, missing: Missing, lost_by_key: Counter[str | None], enqueued: int) -> Description:
+    """`enqueued` counts the acknowledged elements of all queues."""
     enqueue, empty = missing
-
-    def describe() -> Description:
-        sent = f"process {enqueue.process}'s enqueue of {value(enqueue.value)} was acknowledged {at(enqueue.done_ns)}"
-        emptied = "drained the queue" if empty.value else "found the queue empty"
-        end = f"process {empty.process} {emptied} {at(empty.done_ns)}{_loss_count(queue, enqueue.key, lost, enqueued)}"
-        deliveries = queue.abandoned.get(canonical(enqueue.value))
-        if not deliveries:
-            return f"{sent}, the element was never dequeued, and {end}", (enqueue, empty)
-        last = deliveries[-1]
-        last_to = "last to" if len(deliveries) > 1 else "to"
-        delivered = f"{times(len(deliveries))}, {last_to} process {last.process} {at(last.done_ns)}"
-        text = f"{sent}. It was delivered {delivered}, never acknowledged, and never delivered again, although {end}"
-        return text, (enqueue, last, empty)
-
-    findings.add("lost", describe, key=enqueue.key, element=enqueue.value)
+    sent = f"process {enqueue.process}'s enqueue of {value(enqueue.value)} was acknowledged {at(enqueue.done_ns)}"
+    emptied = "drained the queue" if empty.value else "found the queue empty"
+    totals = _loss_count(queue, enqueue.key, lost_by_key, enqueued)
+    end = f"process {empty.process} {emptied} {at(empty.done_ns)}{totals}"
+    deliveries = queue.abandoned.get(canonical(enqueue.value))
+    if not deliveries:
+        return f"{sent}, the element was never dequeued, and {end}", (enqueue, empty)
+    last = deliveries[-1]
+    last_to = "last to" if len(deliveries) > 1 else "to"
+    delivered = f"{times(len(deliveries))}, {last_to} process {last.process} {at(last.done_ns)}"
+    text = f"{sent}. It was delivered {delivered}, never acknowledged, and never delivered again, although {end}"
+    return text, (enqueue, last, empty)
 
 
 def _loss_count(queue: Queue, key: str | None, lost: Counter[str | None], enqueued: int) -> str:
@@ -342,16 +313,44 @@ def _loss_count(queue: Queue, key: str | None, lost: Counter[str | None], enqueu
     return f"; {key or 'the queue'} lost {lost[key]:,} of its {plural(total, 'acknowledged element')}{overall}"
 
 
-def _report_extra_dequeue(
-    findings: Findings, key: str | None, sent: Sequence[Operation], takers: Sequence[Operation]
-) -> None:
-    last = takers[-1]
-    if not sent:
-        text = f"process {last.process} dequeued an element {at(last.done_ns)} that was never enqueued"
-        findings.report("unexpected", text, last, key=key)
-        return
-    text = (
-        f"{value(sent[0].value)} was enqueued at most {times(len(sent))} but dequeued {times(len(takers))}, "
-        f"last by process {last.process} {at(last.done_ns)}"
+def doubt_excuses(result: Result, history: History) -> Result:
+    """Applies the limit on excused elements to a valid result of linearizability, which tolerates any number."""
+    timed_out = {f for f, outcomes in count(history.operations).items() if outcomes["info"]}
+    if result.verdict is not Verdict.VALID or timed_out.isdisjoint((*REMOVALS, "drain")):
+        return result
+    tally = _Tally()
+    for operations in by_key(history.operations).values():
+        _classify_elements(read_queue(operations), tally)
+    if "drain" not in timed_out:  # nobody tried to remove the elements that remain
+        tally.unsettled = 0
+    if tally.enqueued and (reason := _unknown_reason(tally)):
+        result.verdict, result.reason = Verdict.UNKNOWN, reason
+    elif warnings := _warnings(tally):
+        result.details["warnings"] = [f"{text}." for text in warnings]
+    return result
+
+
+def _unknown_reason(tally: _Tally) -> str | None:
+    if not tally.enqueued and not tally.dequeued:
+        return "no enqueue was acknowledged and nothing was dequeued"
+    if tally.unsettled:
+        remaining = plural(tally.unsettled, "acknowledged element")
+        return f"{remaining} may remain: the queue was not emptied through every node since"
+    if tally.excused_by_drains or tally.excused > max(FEW_EXCUSED, MAX_EXCUSED_SHARE * tally.enqueued):
+        return _describe_excused(tally)
+    return None
+
+
+def _warnings(tally: _Tally) -> list[str]:
+    texts = [_describe_excused(tally)] if tally.excused else []
+    if number := tally.unacknowledged:
+        texts.append(f"{plural(number, 'received element')} counted as dequeued after an unanswered acknowledgement")
+    return texts
+
+
+def _describe_excused(tally: _Tally) -> str:
+    takers = "drains or dequeues" if tally.excused_by_drains else "dequeues"
+    return (
+        f"{tally.excused:,} of {plural(tally.enqueued, 'acknowledged element')} never came out: either lost, "
+        f"or removed by {takers} that got no response"
     )
-    findings.report("duplicated", text, *sent, *takers, key=key)

@@ -194,16 +194,12 @@ class _Timeline:
 class _Sweep:
     """One pass over the returns. Unless it is `truncated`, a blocked sweep proves the history invalid."""
 
-    def __init__(self, timeline: _Timeline, initial_values: Sequence[int], effort: Effort, budget: Budget) -> None:
+    def __init__(self, timeline: _Timeline, starts: Sequence[int], effort: Effort, budget: Budget) -> None:
         self.truncated = effort != EXACT and bool(timeline.amounts)
         """True if the sweep may have dropped a configuration that leads to a linearization."""
         none_used = (0,) * len(timeline.amounts)
-        self.frontiers = [
-            [
-                Configuration(initial, done=0, used=none_used, cost=0, path=None, initial=initial)
-                for initial in initial_values
-            ]
-        ]
+        frontier = [Configuration(value, done=0, used=none_used, cost=0, path=None, initial=value) for value in starts]
+        self.frontiers = [frontier]
         """The frontier before each return so far. Those that the sweep cannot go back to are emptied."""
         self._timeline = timeline
         self._effort = effort
@@ -218,22 +214,22 @@ class _Sweep:
         """Returns the action whose return blocks the sweep, if any."""
         oldest = 0  # the position of the oldest frontier that is still kept
         for position, event in enumerate(self._timeline.returns):
-            min_cost = self.frontiers[-1][0].cost  # a frontier is sorted by cost
-            has_passed = self._advance(position, min_cost + self._effort.slack) or self._retry_at_higher_cost(
-                position, min_cost
-            )
-            if not has_passed:
+            if not self._advance_at_lowest_cost(position):
                 return event.action
             while oldest < position - MAX_REWIND:
                 self.frontiers[oldest] = []
                 oldest += 1
         return None
 
-    def _retry_at_higher_cost(self, position: int, min_cost: int) -> bool:
-        """Repeats the returns since the blocked read's invocation with a growing cost. Returns False if none helps."""
+    def _advance_at_lowest_cost(self, position: int) -> bool:
+        """Returns False if the return at this position blocks the sweep at any cost."""
+        min_cost = self.frontiers[-1][0].cost  # a frontier is sorted by cost
+        max_cost = min_cost + self._effort.slack
+        if self._advance(position, max_cost):
+            return True
+        # A read is blocked. Repeat the returns since its invocation, allowing more indeterminate additions each time.
         event = self._timeline.returns[position]
         first = max(event.first_overlapping, position - MAX_REWIND)
-        max_cost = min_cost + self._effort.slack
         while max_cost < sum(event.supply):
             max_cost += 1 + (max_cost - min_cost) // 3  # grows slowly at first, and then geometrically
             del self.frontiers[first + 1 :]

@@ -220,7 +220,7 @@ class EventColumns:
 
 
 def codes(types: Iterable[EventType], length: int) -> Column:
-    """Converts event types to column codes. Searching a tuple is faster than hashing an enum."""
+    """Converts event types to column codes."""
     types_by_code = (EventType.INVOKE, EventType.OK, EventType.FAIL, EventType.INFO)
     return np.frombuffer(bytes(map(types_by_code.index, types)), np.uint8, length).astype(np.int64)
 

@@ -105,45 +105,6 @@ def interleave(
     return Timeline(endpoints, clients, complete=len(kept_handovers) == len(handovers))
 
 
-def _sorted_points(intervals: Sequence[Interval], handovers: Sequence[Handover]) -> list[Point]:
-    """Sorts the starts and ends by time. At one instant, starts precede ends, with the handovers between them."""
-    handover_points = []
-    for handover in handovers:
-        handover_points += [2 * handover.ended + 1, 2 * handover.started]
-    in_handover = set(handover_points)
-    times: list[Any] = [time for interval in intervals for time in (interval.start, interval.end)]
-    starts = [point for point in range(0, len(times), 2) if point not in in_handover]
-    ends = [point for point in range(1, len(times), 2) if point not in in_handover and times[point] is not None]
-    return sorted(starts + handover_points + ends, key=times.__getitem__)  # the sort is stable
-
-
-def _one_client_per_instant(handovers: Sequence[Handover], favored: int | None) -> list[Handover]:
-    """At each instant, keeps the handovers of the `favored` client, or else those of the first client that has one."""
-    chosen: dict[int, int] = {}
-    for each in handovers:
-        if each.time not in chosen or each.process == favored:
-            chosen[each.time] = each.process
-    return [each for each in handovers if chosen[each.time] == each.process]
-
-
-def _sorted_handovers(handovers: Sequence[Handover], tiebreak: Callable[[Handover], int]) -> list[Handover]:
-    """Sorts handovers by the tiebreak, but never reorders the handovers of one client at one instant."""
-    previous_rank: dict[tuple[int, int], int] = {}
-    ranks = {}
-    for handover in handovers:
-        group = (handover.time, handover.process)
-        rank = tiebreak(handover)
-        if group in previous_rank:
-            rank = max(rank, previous_rank[group])
-        ranks[handover] = previous_rank[group] = rank
-    return sorted(handovers, key=ranks.__getitem__)
-
-
-def _by_start_and_end(intervals: Sequence[Interval]) -> list[int]:
-    keys = [(each.start, inf if each.end is None else each.end) for each in intervals]
-    return sorted(range(len(intervals)), key=keys.__getitem__)
-
-
 def _handovers(intervals: Sequence[Interval]) -> list[Handover]:
     """Finds the handovers. A process whose operations overlap is not one sequential client, and has none."""
     handovers = []
@@ -162,6 +123,43 @@ def _handovers(intervals: Sequence[Interval]) -> list[Handover]:
                 overlapping_processes.add(process)
         latest_by_process[process] = position
     return [handover for handover in handovers if handover.process not in overlapping_processes]
+
+
+def _by_start_and_end(intervals: Sequence[Interval]) -> list[int]:
+    keys = [(each.start, inf if each.end is None else each.end) for each in intervals]
+    return sorted(range(len(intervals)), key=keys.__getitem__)
+
+
+def _sorted_handovers(handovers: Sequence[Handover], tiebreak: Callable[[Handover], int]) -> list[Handover]:
+    """Sorts handovers by the tiebreak, but never reorders the handovers of one client at one instant."""
+    previous_rank: dict[tuple[int, int], int] = {}
+    ranks = {}
+    for handover in handovers:
+        group = (handover.time, handover.process)
+        rank = tiebreak(handover)
+        ranks[handover] = previous_rank[group] = max(rank, previous_rank.get(group, rank))
+    return sorted(handovers, key=ranks.__getitem__)
+
+
+def _one_client_per_instant(handovers: Sequence[Handover], favored: int | None) -> list[Handover]:
+    """At each instant, keeps the handovers of the `favored` client, or else those of the first client that has one."""
+    chosen: dict[int, int] = {}
+    for each in handovers:
+        if each.time not in chosen or each.process == favored:
+            chosen[each.time] = each.process
+    return [each for each in handovers if chosen[each.time] == each.process]
+
+
+def _sorted_points(intervals: Sequence[Interval], handovers: Sequence[Handover]) -> list[Point]:
+    """Sorts the starts and ends by time. At one instant, starts precede ends, with the handovers between them."""
+    handover_points = []
+    for handover in handovers:
+        handover_points += [2 * handover.ended + 1, 2 * handover.started]
+    in_handover = set(handover_points)
+    times: list[Any] = [time for interval in intervals for time in (interval.start, interval.end)]
+    starts = [point for point in range(0, len(times), 2) if point not in in_handover]
+    ends = [point for point in range(1, len(times), 2) if point not in in_handover and times[point] is not None]
+    return sorted(starts + handover_points + ends, key=times.__getitem__)  # the sort is stable
 
 
 def _number_processes(intervals: Sequence[Interval], points: Sequence[Point]) -> tuple[list[int], dict[int, int]]:
@@ -300,31 +298,21 @@ def _check_with_handovers(history: History, check: Check) -> list[Result]:
 
     # Every strict history is invalid, and the relaxed one is valid.
     blamed = [strict.events[at] for anomaly in _anomalies(strict_results) for at in anomaly.operations]
-    if proof := _prove_anomaly(history, times, blamed, check):
-        return proof
-    line = strict.line_of(blamed[-1].index) if blamed else 1
-    return withhold(relaxed_results, _equal_timestamps_advice(history, line))
-
-
-def _has_one_client(history: History) -> bool:
-    return len({op.process for op in history.operations} - history.split_clients.keys()) == 1
-
-
-def _equal_timestamps_advice(history: History, line: int) -> str:
+    clients = {op.process for op in history.operations} - history.split_clients.keys()
     field = history.mapping.get("process", ["process"])[0]
-    remedy = "record finer timestamps"
-    if _has_one_client(history):
+    if len(clients) == 1:  # its handovers were left out because the file does not prove that it is one client
         remedy = f"pass --map process={field} if one client ran them"
-    return (
-        f"the verdict depends on the order of operations with equal timestamps, near line {line}: {remedy}, or pass "
-        f"--map ignore={field} to treat them as concurrent"
-    )
+    elif proof := _prove_anomaly(history, times, blamed, check):
+        return proof
+    else:
+        remedy = "record finer timestamps"
+    line = strict.line_of(blamed[-1].index) if blamed else 1
+    reason = f"the verdict depends on the order of operations with equal timestamps, near line {line}"
+    return withhold(relaxed_results, f"{reason}: {remedy}, or pass --map ignore={field} to treat them as concurrent")
 
 
 def _prove_anomaly(history: History, times: Sequence[int], blamed: Sequence[Event], check: Check) -> list[Result]:
     """Keeps the handovers of each client of the `blamed` events in turn. Returns the first invalid results, if any."""
-    if _has_one_client(history):
-        return []  # its handovers were left out because the file does not prove that it is one client
     suspects = [*dict.fromkeys(event.process for event in reversed(blamed))]
     for process in suspects[:MAX_SUSPECTS]:
         candidate, old_indexes = _reorder(history, times, favored=process)

@@ -135,6 +135,7 @@ class NodeLogs:
     def _scan(self, log: str, refusals: Set[str], effects: Set[Effect]) -> Iterator[_Match]:
         """Yields one match for each error in a node's log. `effects` are those of the faults on the node."""
         lines = log.splitlines()
+        ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
         previous_end = 0  # the last line of the previous error
         previous_is_failure = False
         for match in self._matching_lines(log, lines, effects):
@@ -142,13 +143,13 @@ class NodeLogs:
                 continue
             is_more_severe = match.is_failure and not previous_is_failure
             if match.number <= previous_end and not is_more_severe:
-                continue
+                continue  # the line belongs to the previous error's stack trace
             match.crash = parse_crash(lines[match.number - 1 : match.number + MAX_LINES])
             previous_end = max(previous_end, match.last_line)
             previous_is_failure = match.is_failure
-            if self._is_ignored(match):
+            if any(pattern.search(match.line) or pattern.search(match.error) for pattern in ignored):
                 continue
-            if effects & _FAILS_IO and _is_io_warning(match):
+            if effects & _FAILS_IO and _is_io_warning(match):  # drop the injected error, and the abort that follows it
                 previous_end = max(previous_end, match.number + _ABORT_LINES)
             else:
                 yield match
@@ -163,10 +164,6 @@ class NodeLogs:
                 if pattern.search(line):
                     yield _Match(number, line, name, is_failure=self.strict or name not in warning_patterns)
                     break
-
-    def _is_ignored(self, match: _Match) -> bool:
-        patterns = map(re.compile, self.ignored_patterns)
-        return any(pattern.search(match.line) or pattern.search(match.error) for pattern in patterns)
 
 
 def _is_io_warning(match: _Match) -> bool:

@@ -159,6 +159,22 @@ class Downtime:
         return only_impairs_disk and self.healing is not None and exited.started > self.healing
 
 
+def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
+    """Returns whether a server exited by itself."""
+    if exited.expected:
+        return False
+    covering = [period for period in periods if period.covers(exited)]
+    if not covering:
+        return True
+    causes = [period for period in covering if period.caused(exited)]
+    never_came_back = any(period.heal_failed for period in covering)
+    if never_came_back:
+        # A disk fault that was repaired before this process started does not explain the exit.
+        return all(cause.was_repaired_before(exited) for cause in causes)
+    # A server may need several attempts to start, for example until a peer is back. So ordinary exit codes are allowed.
+    return exited.signalled and not causes
+
+
 def _evidence_with(event: Event, key: str) -> dict[str, dict[str, Any]]:
     """Returns an event's evidence by node, for the nodes whose evidence has this key."""
     by_node = event.evidence if isinstance(event.evidence, dict) else {}
@@ -229,21 +245,50 @@ def _final_downtime(request: Event, latest: Event) -> Downtime:
     )
 
 
-def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
-    """Returns whether a server exited by itself."""
-    if exited.expected:
-        return False
-    covering = [period for period in periods if period.covers(exited)]
-    if not covering:
-        return True
-    causes = [period for period in covering if period.caused(exited)]
-    never_came_back = any(period.heal_failed for period in covering)
-    if never_came_back:
-        # A disk fault that was repaired before this process started does not explain the exit.
-        excuses = [cause for cause in causes if not cause.was_repaired_before(exited)]
-        return not excuses
-    # A server may need several attempts to start, for example until a peer is back. So ordinary exit codes are allowed.
-    return exited.signalled and not causes
+def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
+    """Reports the crashes among a run's exits. If a disk was full without any fault, the verdict is only unknown."""
+    events = list(nemesis)
+    periods = downtimes(events)
+    warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
+    anomalies = []
+    unknown_reason = None
+    for exited, log, lines_before in _with_logs(sorted(exits, key=attrgetter("time")), logs or {}):
+        if not is_crash(exited, periods):
+            for subject, warning in _exit_warnings(exited, periods, log).items():
+                warnings.setdefault(subject, warning)
+        elif any(_DISK_FULL in line.lower() for line in exited.log):
+            unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
+        else:
+            anomalies.append(_anomaly(exited, events, log, lines_before))
+    verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
+    return Result(
+        checker=NAME,
+        verdict=Verdict.INVALID if anomalies else verdict,
+        anomalies=_limit_crashes(anomalies),
+        reason=unknown_reason,
+        operations=len(exits),
+        details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
+    )
+
+
+def _exit_warnings(exited: ServerExit, periods: Sequence[Downtime], log: Sequence[str]) -> dict[str, str]:
+    """Warns of an exit that is not a crash, unless a fault's declared effects explain it. The key is the subject."""
+    causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
+    if not causes:
+        return {exited.node: f"{_why_no_crash(exited)} {exited.describe(log=log)}"}
+    if all(cause.undeclared_kind for cause in causes):
+        kind = str(causes[0].undeclared_kind)
+        text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
+        return {kind: f"{text} {declaration_advice(kind)}"}
+    return {}
+
+
+def _why_no_crash(exited: ServerExit) -> str:
+    """Returns the start of a warning, which `ServerExit.describe` continues with "at 3.000 s: ..."."""
+    if (faulty := exited.faulty_dependencies) is None:
+        return "A server exited by design" if exited.expected else "A restart failed and was repeated"
+    occasion = f"after a fault on {' and '.join(faulty)}" if faulty else "during startup"
+    return f"A service relied on its restart policy {occasion},"
 
 
 def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
@@ -262,30 +307,6 @@ def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
                     "signal. Check that the signal reaches the server, or raise the grace period."
                 )
     return warnings
-
-
-def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
-    on_node = [change for change in version_changes(nemesis) if change.node == exited.node]
-    earlier = [change for change in on_node if change.time <= exited.time]
-    return f" after its {earlier[-1].describe()}" if earlier else ""
-
-
-def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:
-    """Names the node's last change of version, or else the last fault that hit it just before the exit.
-
-    The result continues the sentence "n1 exited with code 1", as in " during the pause at 3.0 s". It may be empty."""
-    if upgrade := _after_upgrade(exited, nemesis):
-        return upgrade
-    faults = (fault for fault in fault_intervals(nemesis, FaultInterval) if exited.node in fault.names("targets"))
-    recent = [fault for fault in faults if fault.effective and fault.overlaps(exited.time - RECENT_NS, exited.earliest)]
-    if not recent:
-        return ""
-    if active := [fault for fault in recent if fault.until_ns >= exited.time]:
-        last = max(active, key=lambda fault: fault.from_ns)
-        was_being_healed = last.end is not None and last.end.time < exited.time
-        return f" while {last.phrase} was being healed" if was_being_healed else f" during {last.phrase}"
-    last = max(recent, key=attrgetter("until_ns", "from_ns"))
-    return f", {(exited.time - last.until_ns) / 1e9:.1f} s after {last.phrase} ended"
 
 
 def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
@@ -333,6 +354,30 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
     return Anomaly(kind="node-failed", text=exited.describe(_describe_context(exited, nemesis), log), details=details)
 
 
+def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:
+    """Names the node's last change of version, or else the last fault that hit it just before the exit.
+
+    The result continues the sentence "n1 exited with code 1", as in " during the pause at 3.0 s". It may be empty."""
+    if upgrade := _after_upgrade(exited, nemesis):
+        return upgrade
+    faults = (fault for fault in fault_intervals(nemesis, FaultInterval) if exited.node in fault.names("targets"))
+    recent = [fault for fault in faults if fault.effective and fault.overlaps(exited.time - RECENT_NS, exited.earliest)]
+    if not recent:
+        return ""
+    if active := [fault for fault in recent if fault.until_ns >= exited.time]:
+        last = max(active, key=lambda fault: fault.from_ns)
+        was_being_healed = last.end is not None and last.end.time < exited.time
+        return f" while {last.phrase} was being healed" if was_being_healed else f" during {last.phrase}"
+    last = max(recent, key=attrgetter("until_ns", "from_ns"))
+    return f", {(exited.time - last.until_ns) / 1e9:.1f} s after {last.phrase} ended"
+
+
+def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
+    on_node = [change for change in version_changes(nemesis) if change.node == exited.node]
+    earlier = [change for change in on_node if change.time <= exited.time]
+    return f" after its {earlier[-1].describe()}" if earlier else ""
+
+
 def _limit_crashes(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     """Limits the crashes, keeping the first at each site, so that a crash loop does not push out the others."""
     first_by_site: dict[str, int] = {}
@@ -343,14 +388,6 @@ def _limit_crashes(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
     return [anomalies[position] for position in sorted((firsts + repeats)[:MAX_REPORTED])]
 
 
-def _why_no_crash(exited: ServerExit) -> str:
-    """Returns the start of a warning, which `ServerExit.describe` continues with "at 3.000 s: ..."."""
-    if (faulty := exited.faulty_dependencies) is None:
-        return "A server exited by design" if exited.expected else "A restart failed and was repeated"
-    occasion = f"after a fault on {' and '.join(faulty)}" if faulty else "during startup"
-    return f"A service relied on its restart policy {occasion},"
-
-
 def exit_advice(results: Iterable[Result]) -> list[str]:
     """Returns a remark on how to declare an exit, if a server has crashed with an ordinary exit code."""
     exit_results = [result for result in results if result.checker == NAME]
@@ -359,41 +396,3 @@ def exit_advice(results: Iterable[Result]) -> list[str]:
     if not ordinary:
         return []
     return [f"If the server exits by design, add {ordinary[0]} to the client's expected_exit_codes."]
-
-
-def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
-    """Reports the crashes among a run's exits. If a disk was full without any fault, the verdict is only unknown."""
-    events = list(nemesis)
-    periods = downtimes(events)
-    warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
-    anomalies = []
-    unknown_reason = None
-    for exited, log, lines_before in _with_logs(sorted(exits, key=attrgetter("time")), logs or {}):
-        if not is_crash(exited, periods):
-            for subject, warning in _exit_warnings(exited, periods, log).items():
-                warnings.setdefault(subject, warning)
-        elif any(_DISK_FULL in line.lower() for line in exited.log):
-            unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
-        else:
-            anomalies.append(_anomaly(exited, events, log, lines_before))
-    verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
-    return Result(
-        checker=NAME,
-        verdict=Verdict.INVALID if anomalies else verdict,
-        anomalies=_limit_crashes(anomalies),
-        reason=unknown_reason,
-        operations=len(exits),
-        details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
-    )
-
-
-def _exit_warnings(exited: ServerExit, periods: Sequence[Downtime], log: Sequence[str]) -> dict[str, str]:
-    """Warns of an exit that is not a crash, unless a fault's declared effects explain it. The key is the subject."""
-    causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
-    if not causes:
-        return {exited.node: f"{_why_no_crash(exited)} {exited.describe(log=log)}"}
-    if all(cause.undeclared_kind for cause in causes):
-        kind = str(causes[0].undeclared_kind)
-        text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
-        return {kind: f"{text} {declaration_advice(kind)}"}
-    return {}

@@ -32,12 +32,7 @@ from raftstorm.checkers.isolation_levels import (
     strongest,
     weakest,
 )
-from raftstorm.checkers.transactions import (
-    list_edges,
-    list_findings,
-    register_edges,
-    register_findings,
-)
+from raftstorm.checkers.transactions import list_edges, list_findings, register_edges, register_findings
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.cycles import find
 from raftstorm.checkers.transactions.exact.counterexample import Counterexample
@@ -53,6 +48,22 @@ from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, OK, Ta
 from raftstorm.checkers.verdict import NOT_PROVEN, Anomaly, Result, Verdict
 
 Versions: TypeAlias = Lists | Registers
+
+
+@dataclass(frozen=True)
+class _Analysis:
+    """What the reads of a history reveal, before any level is considered."""
+
+    versions: Versions
+    findings: Sequence[AnomalyCount]
+    edges: Edges
+    explain_edge: EdgeExplainer
+    orders: Sequence[str]
+    """The kinds of evidence from which the order of versions was inferred."""
+    dropped_reads: str | None
+    """Describes the reads that were left out because they do not identify their writer, if any."""
+    unproven_reason: str | None = None
+    """A reason not to attempt a proof."""
 
 
 @dataclass(frozen=True)
@@ -159,20 +170,14 @@ def _initial_value_hint(registers: Registers) -> str | None:
     return f"{value} is read but never written. If every key starts with it, add --initial {shlex.quote(value)}."
 
 
-@dataclass(frozen=True)
-class _Analysis:
-    """What the reads of a history reveal, before any level is considered."""
+class Proof(NamedTuple):
+    """The result of trying to prove an isolation level. The level holds if all fields are None."""
 
-    versions: Versions
-    findings: Sequence[AnomalyCount]
-    edges: Edges
-    explain_edge: EdgeExplainer
-    orders: Sequence[str]
-    """The kinds of evidence from which the order of versions was inferred."""
-    dropped_reads: str | None
-    """Describes the reads that were left out because they do not identify their writer, if any."""
-    unproven_reason: str | None = None
-    """A reason not to attempt a proof."""
+    counterexample: Anomaly | None = None
+    gap: str | None = None
+    """Why the level is unproven, although every polynomial check passed. The verdict stays valid."""
+    unfinished: str | None = None
+    """Why a polynomial check did not finish, which makes the verdict unknown."""
 
 
 @dataclass
@@ -311,16 +316,6 @@ def _undecided_reasons(expected: str, found: Collection[str], incomplete: Collec
         f"{kind} was found, and {expected} forbids only some such cycles, which are not distinguished"
         for kind in partly_forbidden(expected, found)
     ]
-
-
-class Proof(NamedTuple):
-    """The result of trying to prove an isolation level. The level holds if all fields are None."""
-
-    counterexample: Anomaly | None = None
-    gap: str | None = None
-    """Why the level is unproven, although every polynomial check passed. The verdict stays valid."""
-    unfinished: str | None = None
-    """Why a polynomial check did not finish, which makes the verdict unknown."""
 
 
 def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], budget: Budget) -> Proof:

@@ -31,13 +31,7 @@ from itertools import chain
 import numpy as np
 
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.findings import (
-    AnomalyCount,
-    Example,
-    finding,
-    future_read,
-    internal_of_lists,
-)
+from raftstorm.checkers.transactions.findings import AnomalyCount, Example, finding, future_read, internal_of_lists
 from raftstorm.checkers.transactions.list_version_order import Lists
 from raftstorm.checkers.transactions.transaction_table import FAIL, INFO, NOWHERE, Bools, Integers, Table
 
@@ -236,7 +230,9 @@ def suspects(lists: Lists) -> Integers:
     is_same_txn_and_key = table.txn_key[previous] == table.txn_key[current]
     diverges = np.zeros(len(table.txn), bool)
     diverges[lists.reads] = ~lists.agrees
-    is_misplaced = _is_misplaced(lists, previous, current, must_be_adjacent=_is_at_or_before_read(table, steps)[1:])
+    # Up to a transaction's last read of a key, only its own appends may extend the list between two of its steps.
+    must_be_adjacent = _is_at_or_before_read(table, steps)[1:]
+    is_misplaced = _is_misplaced(lists, previous, current, must_be_adjacent)
     is_suspect = is_same_txn_and_key & (is_misplaced | diverges[previous] | diverges[current])
     return np.unique(table.txn[current[is_suspect]])
 
@@ -253,16 +249,14 @@ def _is_at_or_before_read(table: Table, steps: Integers) -> Bools:
 
 
 def _is_misplaced(lists: Lists, previous: Integers, current: Integers, must_be_adjacent: Bools) -> Bools:
-    """Marks the pairs of steps in which the list that `current` found does not follow from `previous`.
-
-    If a pair `must_be_adjacent`, no other element may have come between its two steps."""
+    """Marks the pairs of steps in which the list that `current` found does not follow from `previous`."""
     length_found = lists.position.copy()  # by step: an append at position 3 found 3 elements
     length_found[lists.reads] = lists.length
     before, after = length_found[previous], length_found[current]
     follows_append = lists.table.writes[previous]
     follows_unread_append = follows_append & (before < 0)
-    length_left = np.where(follows_append, before + 1, before)
-    is_not_adjacent = (after != length_left) | follows_unread_append
+    length_after_previous = np.where(follows_append, before + 1, before)
+    is_not_adjacent = (after != length_after_previous) | follows_unread_append
     is_out_of_order = (after >= 0) & ((after < before) | follows_unread_append)
     return np.where(must_be_adjacent, is_not_adjacent, is_out_of_order)
 

@@ -21,13 +21,7 @@ from typing import Any, Final
 import numpy as np
 
 from raftstorm.checkers.transactions import transaction_text as fmt
-from raftstorm.checkers.transactions.findings import (
-    AnomalyCount,
-    Example,
-    finding,
-    future_read,
-    internal_of_registers,
-)
+from raftstorm.checkers.transactions.findings import AnomalyCount, Example, finding, future_read, internal_of_registers
 from raftstorm.checkers.transactions.register_version_order import Registers
 from raftstorm.checkers.transactions.transaction_table import FAIL, Bools, Integers, Table
 
