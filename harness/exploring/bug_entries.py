@@ -269,11 +269,13 @@ def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
     """Returns the failure that names a bug, with a text and if possible a cause.
 
     The journal has no causes, so the same failure in the verdict of one of the stored `runs` is preferred."""
-    in_journal = _evidence_in_journal(bug)
-    group_keys = {in_journal.failure.group_key}
+    evidence = _evidence_in_journal(bug)
+    group_keys = {evidence.failure.group_key}
     if bug.schedule:
         group_keys.add(bug.schedule.failure.group_key)
-    evidence = _evidence_in_verdicts(group_keys, runs) or in_journal
+    if in_verdicts := list(_evidence_in_verdicts(group_keys, runs)):
+        with_cause = (stored for stored in in_verdicts if stored.cause)
+        evidence = next(with_cause, in_verdicts[0])
     return replace(evidence, failure=replace(bug.failure, system=""))
 
 
@@ -284,23 +286,12 @@ def _evidence_in_journal(bug: Bug) -> ObservedFailure:
     return ObservedFailure(replace(bug.failure, trigger=""), text="")
 
 
-def _evidence_in_verdicts(group_keys: Container[object], runs: Sequence[Path | None]) -> ObservedFailure | None:
-    """Returns the first failure with one of these keys that has a cause, or else the first that has none."""
-    without_cause = []
+def _evidence_in_verdicts(group_keys: Container[object], runs: Sequence[Path | None]) -> Iterator[ObservedFailure]:
     for run in filter(None, runs):
-        for evidence in _failures_of(run):
-            if replace(evidence.failure, system="").group_key in group_keys:  # the journal's keys name no system
-                if evidence.cause:
-                    return evidence
-                without_cause.append(evidence)
-    return without_cause[0] if without_cause else None
-
-
-def _failures_of(run: Path) -> list[ObservedFailure]:
-    try:
-        return [group.evidence[0] for group in failure_groups(run={}, verdict=RunFolder(run).verdict() or {})]
-    except StoreError:
-        return []
+        with suppress(StoreError):
+            for group in failure_groups(run={}, verdict=RunFolder(run).verdict() or {}):
+                if replace(group.primary, system="").group_key in group_keys:  # the journal's keys name no system
+                    yield group.evidence[0]
 
 
 def _one_for_each_symptom(main: ObservedFailure, occurrences: Sequence[Occurrence]) -> tuple[ObservedFailure, ...]:

@@ -121,7 +121,6 @@ class ImmediateStrike(NamedTuple):
 
     @property
     def choices(self) -> tuple[str, ...]:
-        """Identifies the strike to the planner."""
         return self.state.name, "at once", self.action, self.victim
 
     @property
@@ -250,7 +249,7 @@ class TriggeredStrike(NamedTuple):
             strike_and_recover: list[Step] = [*steps, context.timing.served, SETTLE_S]
             steps = strike_and_recover * (REQUEST_STRIKES - 1) + steps
         elif self.moment is ANY_WRITE:
-            steps = self._strike_under_low_load(context)
+            steps = self._strike_under_low_load(context)  # it builds all of its strikes anew
         this_strike = f"{self.action} when a node {_describe(self.moment)}"
         any_strike = f"any strike when a node {_describe(self.moment, with_unsynced=False)}"
         return Episode(self.family, self.name, steps, self.choices, strike_labels=(this_strike, any_strike))

@@ -27,7 +27,7 @@ REGULAR_SHARE: Final = 0.25
 MIN_SHARE: Final = 0.5
 """An event belongs to each situation that has at least this share of the occurrences in its most common one."""
 RUNS_TO_RECUR: Final = 3
-"""After this many runs, a crash point that has occurred only once probably has a random name, and is not awaited."""
+"""After this many runs, a crash point that has occurred only once is no longer awaited."""
 LINES_PER_EPISODE: Final = {ELECTION: 0.1, START_UP: 0.1, CATCH_UP: 0.1, OUTAGE: 0.2, STEADY: 1.0}
 """By situation, how often a line must have been logged for each episode played, to be worth waiting for."""
 
@@ -82,7 +82,7 @@ class Moment(NamedTuple):
 
 
 def listed_events(raw_event: str) -> list[str]:
-    """Returns the simpler events under which an observed event is counted.
+    """Returns the *listed events*: the simpler events under which an observed event is counted.
 
     A server's tasks overlap by chance, which makes hundreds of crash points from a few calls. So "sync wal" with the
     unsynced changes A and B counts as "sync wal", as "sync wal" with A, and as "sync wal" with B."""
@@ -100,30 +100,29 @@ def without_unsynced(event: str) -> str:
 
 
 def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
-    """Returns how often each listed event has occurred in each situation."""
+    """Returns how often each listed event has occurred in each situation, without the irrelevant crash points."""
     situations: defaultdict[str, Counter[str]] = defaultdict(Counter)
     for run in runs:
         for raw_event, counts in run.reach.events.items():
             for event in listed_events(raw_event):
                 situations[event].update(counts)
+    irrelevant = set(_irrelevant_points({event: counts.total() for event, counts in situations.items()}))
+    return {event: counts for event, counts in situations.items() if event not in irrelevant}
 
-    highest_counts: Counter[Unsynced] = Counter()  # for each change, the count of its most frequent crash point
-    for event, counts in situations.items():
+
+def _irrelevant_points(occurrences: Mapping[str, int]) -> Iterator[str]:
+    """Yields the listed events of the crash points whose unsynced change is there by chance, or is harmless."""
+    points_by_change: defaultdict[Unsynced, dict[str, CrashPoint]] = defaultdict(dict)
+    for event in occurrences:
         if point := crash_point_in(event):
             for change in point.unsynced:
-                highest_counts[change] = max(highest_counts[change], counts.total())
-    return {event: counts for event, counts in situations.items() if _matters(event, counts.total(), highest_counts)}
-
-
-def _matters(event: str, count: int, highest_counts: Mapping[Unsynced, int]) -> bool:
-    """Returns False for a crash point whose unsynced change is there by chance, or is harmless."""
-    point = crash_point_in(event)
-    if point is None or not point.unsynced:
-        return True
-    [change] = point.unsynced
-    if count < REGULAR_SHARE * highest_counts[change]:
-        return False
-    return _may_lack_a_sync(point, change) or _completes_a_rename(point)
+                points_by_change[change][event] = point
+    for change, points in points_by_change.items():
+        regular_count = REGULAR_SHARE * max(occurrences[event] for event in points)
+        for event, point in points.items():
+            may_do_harm = _may_lack_a_sync(point, change) or _completes_a_rename(point)
+            if occurrences[event] < regular_count or not may_do_harm:
+                yield event
 
 
 def _may_lack_a_sync(point: CrashPoint, change: Unsynced) -> bool:
@@ -159,17 +158,16 @@ def _observed_moments(runs: Sequence[Observed], changed: frozenset[str]) -> Iter
     events = {event: counts for event, counts in count_situations(runs).items() if parameters[event] <= changed}
     rename_targets = _unsynced_rename_targets(events)
     for event, counts in events.items():
-        comparable_runs = [run.reach for run in runs if parameters[event] <= run.changed]
-        if recurring := _recurring(event, counts, comparable_runs, len(runs)):
-            point = crash_point_in(event)
-            yield Moment(
-                event,
-                point,
-                situations=_usual_situations(recurring),
-                occurrences=counts.total(),
-                roles=frozenset(roles[event]),
-                replaces_a_file=_replaces_a_file(point, rename_targets),
-            )
+        point = crash_point_in(event)
+        occurrences = counts.total()
+        if point is not None and occurrences == 1 and len(runs) >= RUNS_TO_RECUR:
+            continue  # its file probably has a random name
+        if event.startswith(LOG):
+            comparable_runs = [run.reach for run in runs if parameters[event] <= run.changed]
+            counts = Counter({name: counts[name] for name in counts if _is_predictable(event, name, comparable_runs)})
+        if counts:
+            replaces_a_file = _replaces_a_file(point, rename_targets)
+            yield Moment(event, point, _usual_situations(counts), occurrences, frozenset(roles[event]), replaces_a_file)
 
 
 def _unsynced_rename_targets(events: Iterable[str]) -> set[str]:
@@ -194,16 +192,6 @@ def _roles_by_event(runs: Sequence[Observed]) -> defaultdict[str, set[str]]:
             for event in listed_events(raw_event):
                 roles[event].update(roles_in_run)
     return roles
-
-
-def _recurring(event: str, counts: Counter[str], comparable: Sequence[Reach], total_runs: int) -> Counter[str]:
-    """Returns the `counts` of only those situations in which an event is worth waiting for.
-
-    The `comparable` runs had the server settings that the event needs."""
-    if event.startswith(LOG):
-        return Counter({name: count for name, count in counts.items() if _is_predictable(event, name, comparable)})
-    has_random_name = crash_point_in(event) is not None and counts.total() == 1 and total_runs >= RUNS_TO_RECUR
-    return Counter() if has_random_name else counts
 
 
 def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:

@@ -41,6 +41,7 @@ class _Rank(NamedTuple):
     """A sort key for the entries of one family. The lowest is played next."""
 
     stage: int
+    """LAST_STAGE, except for an unplayed row that is to be played early (connections.py)."""
     plays: int
     minus_new_pairs: int
     """The more of its pairs of choices are untried, such as this action at this moment, the earlier an entry comes."""
@@ -118,20 +119,25 @@ class Planner:
             self.count(episode)
             length_s -= interval_s + self._expected_s(episode)
             episodes.append(episode)
+        episodes = self._in_playing_order(episodes)
+        # Each episode but the first begins with the user's interval.
+        return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
+
+    def _in_playing_order(self, chosen: Sequence[Episode]) -> list[Episode]:
+        """Orders the chosen episodes, and alternates them with those that every run must have."""
+        episodes = list(chosen)
         if not self._context.is_application:
             # Restarts come last, because they would wipe out a wrong state in a server's memory before it shows.
             episodes.sort(key=self._restarts_servers)
-        for position, required in enumerate(self._episodes_for_every_node()):  # they alternate with the other episodes
+        for position, required in enumerate(self._episodes_for_every_node()):
             episodes.insert(2 * position, required)
-        # Each episode but the first begins with the user's interval.
-        return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
+        return episodes
 
     def _next_episode(self, limit_s: float) -> Episode | None:
         """Returns the episode to play next. On the way, it deletes the entries that this run cannot play."""
         context = self._context
         while families := self.families:
-            family = min(families, key=lambda name: (self._first_stage(name), self._charged_s(name)))
-            entries = self._families[family]
+            entries = self._families[min(families, key=self._family_rank)]
             for entry in sorted(entries.values(), key=self._rank):
                 episode = entry.episode(context)
                 # A family whose episodes are too long to be played would otherwise always have had the least time.
@@ -141,20 +147,20 @@ class Planner:
                 del entries[entry.choices]
         return None
 
-    def _first_stage(self, family: str) -> int:
-        return min(map(self._stage, self._families[family].values()))
-
     def _stage(self, entry: Entry) -> int:
-        """A row with an early stage (connections.py) precedes all other entries, until it has been played once."""
         if isinstance(entry, Row) and self._counts.plays[entry.choices] == 0:
             return entry.stage
         return LAST_STAGE
 
-    def _charged_s(self, family: str) -> float:
-        """Returns a family's recent time: doubled once all its entries have been played, tripled after a second such
-        round, and so on. A long search thus moves on to what it has not tried."""
-        rounds = min(self._counts.recent_plays[choices] for choices in self._families[family])
-        return self._counts.recent_s_by_family[family] * (1 + rounds)
+    def _family_rank(self, family: str) -> tuple[int, float]:
+        """A family with an entry of an early stage comes first, and then the family with the least recent time.
+
+        That time counts double once all its entries have been played, triple after a second such round, and so on. A
+        long search thus moves on to what it has not tried."""
+        entries = self._families[family]
+        first_stage = min(map(self._stage, entries.values()))
+        rounds = min(self._counts.recent_plays[choices] for choices in entries)
+        return first_stage, self._counts.recent_s_by_family[family] * (1 + rounds)
 
     def _rank(self, entry: Entry) -> _Rank:
         tried_pairs = self._counts.pairs_by_family[entry.family]

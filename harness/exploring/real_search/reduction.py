@@ -109,29 +109,23 @@ class Reducer:
 
     def _time_limit_s(self, new_symptoms: int, round_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now."""
-        budget_s = self._reduction_budget_s()
-        shortest_s, usual_s = MIN_ROUNDS * round_s, USUAL_ROUNDS * round_s
-        # New symptoms share the budget, so that a symptom that does not recur cannot use it all.
-        portions = min(max(new_symptoms, 1), MAX_PORTIONS)
-        portion_s = min(max(budget_s / portions, shortest_s), MAX_REDUCTION_S)
+        session_s = self.progress.budget_s
+        usual_s = USUAL_ROUNDS * round_s
+        if not isfinite(session_s):
+            # SESSION_SHARE applies to the time so far, which the reduction itself extends. That grows, so waiting pays.
+            available_s = (SESSION_SHARE * self.progress.now_s() - self._spent_s) / (1 - SESSION_SHARE)
+            return _portion_s(available_s, new_symptoms, round_s) if available_s >= usual_s else None
 
-        if not isfinite(self.progress.budget_s):  # in an endless session, the budget grows, so waiting pays
-            return portion_s if budget_s >= usual_s else None
-        if budget_s < shortest_s:
+        available_s = min(SESSION_SHARE * session_s - self._spent_s, self.progress.time_left_s())
+        if available_s < MIN_ROUNDS * round_s:
             return None
-        if self.progress.time_left_s() <= budget_s + LONGEST_RUN_S:  # the session is ending, so nothing is saved
+        portion_s = _portion_s(available_s, new_symptoms, round_s)
+        if self.progress.time_left_s() <= available_s + LONGEST_RUN_S:  # the session is ending
             return portion_s
-        if budget_s / 2 >= usual_s:  # half is saved for the failures that are still to be found
-            return min(portion_s, budget_s / 2)
-        return min(portion_s, usual_s) if new_symptoms else None  # only a new symptom may use the saved half
-
-    def _reduction_budget_s(self) -> float:
-        """Returns the time that is left for all further reductions."""
-        progress = self.progress
-        if isfinite(progress.budget_s):
-            return min(SESSION_SHARE * progress.budget_s - self._spent_s, progress.time_left_s())
-        # Without a time limit, SESSION_SHARE applies to the time so far, which the next reduction itself extends.
-        return (SESSION_SHARE * progress.now_s() - self._spent_s) / (1 - SESSION_SHARE)
+        # Half is reserved for the failures that are still to be found. Only a new symptom may take from that half.
+        if available_s / 2 >= usual_s:
+            return min(portion_s, available_s / 2)
+        return min(portion_s, usual_s) if new_symptoms else None
 
     def reduce(
         self, due: Due, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
@@ -270,6 +264,12 @@ class Reducer:
             return {}
         preceding_kinds = [name for name in occurrence.after if name in self.space.kinds]
         return {name: variant for name in preceding_kinds if variant in self.space.kinds[name].variants}
+
+
+def _portion_s(available_s: float, new_symptoms: int, round_s: float) -> float:
+    """Divides the time among the new symptoms, so that a symptom that does not recur cannot use it all."""
+    portions = min(max(new_symptoms, 1), MAX_PORTIONS)
+    return min(max(available_s / portions, MIN_ROUNDS * round_s), MAX_REDUCTION_S)
 
 
 def _remove_trials(folder: Path, keep: Path) -> None:

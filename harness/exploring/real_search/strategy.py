@@ -98,7 +98,7 @@ class RealStrategy:
                 for trial, outcome in self._reducer.reduce(due, self._outcomes, self._overhead_s(), unused_numbers):
                     self._outcomes.append(outcome)
                     yield trial, outcome
-            elif self._is_out_of_runs:
+            elif self._is_out_of_runs:  # otherwise the runs paused for a reduction that is no longer due
                 return
 
     def _trials(self, runs: Iterator[tuple[int, int]], should_stop: Callable[[], bool]) -> Iterator[RealTrial]:
@@ -130,7 +130,10 @@ class RealStrategy:
 
     def trial(self, number: int, seed: int) -> RealTrial:
         """Plans a run, and counts it as running."""
-        context, choices = self._choose_options(number, stream(seed, "search"))
+        services = self._discovered_services()
+        if services and list(services) != list(self._space.plan.experiment.services):  # they were guessed wrongly
+            self._space, _ = read_space({**self._space.options, "services": services})
+        context, choices = self._choose_options(number, services, stream(seed, "search"))
         context, planner = self._create_planner(context, number, setting_names(choices["param"]))
         episodes, limit_s, episode_choices = self._choose_episodes(context, planner, number)
         choices |= episode_choices
@@ -156,13 +159,9 @@ class RealStrategy:
     def _is_calibrated(self) -> bool:
         return calibration_s(observed(self._outcomes)) is None
 
-    def _choose_options(self, number: int, rng: Random) -> tuple[RunContext, dict[str, Any]]:
+    def _choose_options(self, number: int, services: Sequence[str], rng: Random) -> tuple[RunContext, dict[str, Any]]:
         """Returns the context for a run's episodes, and the choices that do not depend on the episodes."""
-        choices: dict[str, Any] = {}
-        if services := self._discovered_services():
-            choices["services"] = services
-            if list(services) != list(self._space.plan.experiment.services):  # the space was built on a wrong guess
-                self._space, _ = read_space({**self._space.options, "services": services})
+        choices: dict[str, Any] = {"services": services} if services else {}
         choices["param"] = run_options.choose_server_settings(self._space, number, rng)
         timing = estimate_timing(observed(self._outcomes), setting_names(choices["param"]))
         choices |= self._unless_given(run_options.choose_load(self._space, number, timing, rng))
@@ -278,10 +277,8 @@ def _labels_to_avoid(bug: Bug, space: SearchSpace) -> list[str]:
 
     suspects: list[Mapping[str, int]] = [schedule.labels for schedule in hiding_schedules]
     reduced_runs = {reduction.source for reduction in bug.reductions}
-    for occurrence in hiding_occurrences:
-        if occurrence.outcome.number in reduced_runs:  # its schedule is a more exact suspect
-            continue
-        suspects.append(occurrence.suspect)
+    # For a run that was reduced, the schedule is a more exact suspect than the episode that its failure followed.
+    suspects += [failure.suspect for failure in hiding_occurrences if failure.outcome.number not in reduced_runs]
     return what_to_avoid(suspects, list(workloads), space.workloads)
 
 

@@ -61,6 +61,43 @@ SIGNALS_TO_STOP: Final = 1
 SIGNALS_TO_ABORT: Final = 2
 
 
+class _JobLimit:
+    """Sets `jobs`, the number of clusters to run at once, from the CPU use and the throughput of the runs."""
+
+    def __init__(self, executor: Executor, fixed_jobs: int | None, max_per_machine: int | None) -> None:
+        self.jobs = fixed_jobs or executor.machines
+        self._is_fixed = fixed_jobs is not None
+        self._executor = executor
+        self._max_per_machine = max_per_machine
+        self._recent_throughput: deque[RunThroughput] = deque(maxlen=RECENT_RUNS)
+        self._cpu_meter: CpuMeter | None = None
+
+    def after_run(self, outcome: Outcome | None, cpu: CpuUse, mean_running: float) -> None:
+        if outcome is not None and outcome.reach is not None and outcome.wall_s:
+            episodes = sum(episode.complete for episode in outcome.reach.episodes)
+            self._recent_throughput.append(RunThroughput(round(mean_running), episodes, outcome.wall_s))
+        self._adjust(cpu, mean_running)
+
+    def during_runs(self, phases: list[str | None]) -> None:
+        """Adjusts `jobs` once all clusters have been in their main phase for a while, since runs end too seldom."""
+        all_jobs_in_main_phase = phases == [MAIN] * self.jobs
+        if not all_jobs_in_main_phase:
+            self._cpu_meter = None
+        elif self._cpu_meter is None:
+            self._cpu_meter = CpuMeter()
+        elif self._cpu_meter.elapsed_s >= MEASUREMENT_S:
+            self._adjust(self._cpu_meter.read(), len(phases))
+            self.jobs = min(self.jobs, len(phases) + MAX_ADDED_JOBS)
+            self._cpu_meter = None
+
+    def _adjust(self, cpu: CpuUse, running: float) -> None:
+        """`cpu` was measured on one machine, while all machines together had `running` clusters."""
+        if not self._is_fixed:
+            machines = self._executor.machines
+            per_machine = affordable_jobs(cpu, max(1, running / machines), self._max_per_machine, searching=True)
+            self.jobs = productive_jobs(min(machines * per_machine, self._executor.capacity), self._recent_throughput)
+
+
 class RealTrials:
     """Runs `jobs` clusters at once, or without that, as many as the machines were measured to bear.
 
@@ -82,19 +119,14 @@ class RealTrials:
         self._executor = executor
         self._mailbox = mailbox
         self._runner = BatchRunner(executor, execute_trial, self._handle_error)
+        self._job_limit = _JobLimit(executor, jobs, store.settings.max_jobs if store else None)
 
         # The runs in progress, by number.
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
         self._signals = 0  # how many interrupts they have been sent
-
-        # The number of clusters, and the measurements that determine it.
-        self._fixed_jobs = jobs
-        self.jobs = jobs or executor.machines
         self._concurrency_samples: dict[int, list[int]] = {}
         """For each run, samples of how many runs were going. Its CPU measurement covers them all."""
-        self._recent_throughput: deque[RunThroughput] = deque(maxlen=RECENT_RUNS)
-        self._cpu_meter: CpuMeter | None = None
 
         # What earlier runs have left.
         self._cache: dict[str, Any] = {}  # see `RealTrial.cache`
@@ -103,6 +135,10 @@ class RealTrials:
         self._kept_expected: set[tuple[str, str]] = set()
         """The patterns and circumstances for which a run has been kept."""
         self._failed_starts = 0
+
+    @property
+    def jobs(self) -> int:
+        return self._job_limit.jobs
 
     def status(self) -> list[str]:
         lines = []
@@ -145,7 +181,7 @@ class RealTrials:
             if self._progress.interrupted() and not self._signals:
                 self.stop()
             self._set_concurrency()
-        self._adapt_jobs_to_cpu()
+        self._job_limit.during_runs([self._phases.get(number) for number in self._running])
         self._enforce_time_limit()
         for number in self._running:
             self._concurrency_samples.setdefault(number, []).append(len(self._running))
@@ -164,39 +200,12 @@ class RealTrials:
         if result.cpu is not None:  # the run started, and was not abandoned
             self._failed_starts = 0
             self.tested = result.tested
-            self._note_throughput(result.outcome, mean_running)
-            self._choose_jobs(result.cpu, mean_running)
+            self._job_limit.after_run(result.outcome, result.cpu, mean_running)
 
         if result.outcome is not None and not trial.is_for_shrinker:
             self._report(result.outcome)
             self._set_concurrency()
             self._discard_unless_needed(result.outcome)
-
-    def _note_throughput(self, outcome: Outcome | None, running: float) -> None:
-        if outcome is not None and outcome.reach is not None and outcome.wall_s:
-            episodes = sum(episode.complete for episode in outcome.reach.episodes)
-            self._recent_throughput.append(RunThroughput(round(running), episodes, outcome.wall_s))
-
-    def _choose_jobs(self, cpu: CpuUse, running: float) -> None:
-        """Sets `jobs`. `cpu` was measured on one machine, while all machines together had `running` clusters."""
-        if self._fixed_jobs is None:
-            machines = self._executor.machines
-            cap = self._store.settings.max_jobs if self._store else None
-            affordable = machines * affordable_jobs(cpu, max(1, running / machines), cap, searching=True)
-            self.jobs = productive_jobs(min(affordable, self._executor.capacity), self._recent_throughput)
-
-    def _adapt_jobs_to_cpu(self) -> None:
-        """Adjusts `jobs` once all clusters have been in their main phase for a while, since runs end too seldom."""
-        phases = [self._phases.get(number) for number in self._running]
-        all_jobs_in_main_phase = phases == [MAIN] * self.jobs
-        if not all_jobs_in_main_phase:
-            self._cpu_meter = None
-        elif self._cpu_meter is None:
-            self._cpu_meter = CpuMeter()
-        elif self._cpu_meter.elapsed_s >= MEASUREMENT_S:
-            self._choose_jobs(self._cpu_meter.read(), len(phases))
-            self.jobs = min(self.jobs, len(phases) + MAX_ADDED_JOBS)
-            self._cpu_meter = None
 
     def stop(self, *, abort: bool = False) -> None:
         """Ends the runs on this machine: after healing and checking what they have done, or at once."""

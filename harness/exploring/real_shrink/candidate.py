@@ -54,6 +54,7 @@ GUESS_ROUNDS: Final = 3
 class FaultSelection:
     """A candidate: what to keep of a recorded run, and how to change it."""
 
+    # These fields apply only if `episodes` is empty.
     faults: frozenset[int]
     """Positions in `Recording.faults`."""
     gap_s: float = inf
@@ -62,22 +63,24 @@ class FaultSelection:
     """The factor by which periods with a fault are scaled."""
     end_s: float = inf
     """The recorded time at which the main phase ends."""
-    final_restart: bool = False
     by_name: bool = False
     """True if faults hit the same nodes as in the recording, rather than the nodes with the same roles."""
-    removed: frozenset[Setting] = frozenset()
-    """The recorded settings that it does without."""
     pinned: bool = False
     """True if triggers fire only at the crash point that caused the failure (pinning.py)."""
-    relaxed: bool = False
-    """True if power failures that were strict lose only what ext4 or XFS can."""
-    repeats: int = 1
-    """How often the faults or the episodes are played."""
+
     episodes: tuple[int, ...] = ()
-    """Positions in `Recording.episodes`. If there are any, they are played instead of `faults`."""
+    """Positions in `Recording.episodes`."""
     outage: int | None = None
     """A position in `Recording.suspect_outages()`. If it is set, that single fault is played in place of each episode.
     Backgrounds, which are the faults that last throughout the run, stay as they are."""
+
+    # These fields apply to faults and to episodes alike.
+    repeats: int = 1
+    final_restart: bool = False
+    removed: frozenset[Setting] = frozenset()
+    """The recorded settings that it does without."""
+    relaxed: bool = False
+    """True if power failures that were strict lose only what ext4 or XFS can."""
 
 
 @dataclass(frozen=True)
@@ -124,12 +127,29 @@ class Schedule:
 
 
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
-    """Returns the schedule that a candidate stands for."""
     lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
     schedule = lay_out(candidate, recording)
     if candidate.relaxed:
         return replace(schedule, script=schedule.script.with_power_semantics(strict=False))
     return schedule
+
+
+def episodes_of(candidate: FaultSelection, recording: Recording) -> list[ScriptedEpisode]:
+    """Returns what a candidate repeats, and its background."""
+    chosen = [recording.episodes[position] for position in candidate.episodes]
+    if candidate.outage is not None:
+        outage = recording.suspect_outages()[candidate.outage]
+        return [episode if episode.is_background else outage for episode in chosen]
+    return chosen
+
+
+def _schedule_of_episodes(candidate: FaultSelection, recording: Recording) -> Schedule:
+    chosen = episodes_of(candidate, recording)
+    played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
+    episodes = played + [episode for episode in chosen if episode.is_background]
+    script, clock_s = play(episodes)
+    length_s = ceil(max(clock_s, sum(episode.took_s for episode in played)))
+    return Schedule(script, length_s, candidate.final_restart, candidate.removed, episodes)
 
 
 def _schedule_of_faults(candidate: FaultSelection, recording: Recording) -> Schedule:
@@ -159,30 +179,6 @@ def _selected_faults(candidate: FaultSelection, recording: Recording, end_s: flo
         for fault in faults
         if fault.at_s < end_s
     ]
-
-
-def episodes_of(candidate: FaultSelection, recording: Recording) -> list[ScriptedEpisode]:
-    """Returns what a candidate repeats, and its background."""
-    chosen = [recording.episodes[position] for position in candidate.episodes]
-    if candidate.outage is not None:
-        outage = recording.suspect_outages()[candidate.outage]
-        return [episode if episode.is_background else outage for episode in chosen]
-    return chosen
-
-
-def _schedule_of_episodes(candidate: FaultSelection, recording: Recording) -> Schedule:
-    chosen = episodes_of(candidate, recording)
-    played = [episode for episode in chosen if not episode.is_background] * candidate.repeats
-    episodes = played + [episode for episode in chosen if episode.is_background]
-    script, clock_s = play(episodes)
-    length_s = ceil(max(clock_s, sum(episode.took_s for episode in played)))
-    return Schedule(script, length_s, candidate.final_restart, candidate.removed, episodes)
-
-
-def repeated(candidate: FaultSelection, recording: Recording, times: int = REPEATS) -> FaultSelection:
-    """Returns a candidate with few faults played several times, for a failure that depends on chance."""
-    is_small = 0 < len(candidate.faults) <= REPEATS and not recording.operations
-    return replace(candidate, repeats=times) if is_small else candidate
 
 
 def _with_targets(fault: RecordedFault, faults: Sequence[RecordedFault], candidate: FaultSelection) -> ScriptedFault:
@@ -254,6 +250,12 @@ def _distinct(candidates: Iterable[FaultSelection], recording: Recording) -> lis
     for candidate in candidates:
         by_schedule.setdefault(repr(schedule_of(candidate, recording)), candidate)
     return list(by_schedule.values())
+
+
+def repeated(candidate: FaultSelection, recording: Recording, times: int = REPEATS) -> FaultSelection:
+    """Returns a candidate with few faults played several times, for a failure that depends on chance."""
+    is_small = 0 < len(candidate.faults) <= REPEATS and not recording.operations
+    return replace(candidate, repeats=times) if is_small else candidate
 
 
 def with_ample_time(candidate: FaultSelection, recording: Recording) -> FaultSelection:

@@ -81,11 +81,12 @@ class Recording:
     moments_s: Sequence[float] = ()
     """When the operations of the failure's anomalies completed, starting with the clearest anomaly."""
     blamed: frozenset[str] = frozenset()
-    """The ids of the faults that the claims of the failure's cause name."""
+    """The ids of the faults that the failure's cause names. They come first when faults are ranked."""
     episodes: Sequence[ScriptedEpisode] = ()
     """The episodes of its schedule, if it is to be shrunk by episodes rather than by faults."""
     related: Sequence[str] = ()
-    """The ids of the fault that the failure followed, and then of all that its cause mentions."""
+    """The ids of the fault that the failure followed, and then of all in its cause's text and list of events.
+    They come first when episodes are ranked."""
     effects: Mapping[str, Effects] = field(default_factory=dict)
     """The effects of each kind of fault in the run."""
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)

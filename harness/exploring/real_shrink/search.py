@@ -125,14 +125,14 @@ class RealShrinker:
             EpisodeCandidates(recording, self.trial_s) if recording.episodes else TimelineCandidates(recording)
         )
         self._trials_of: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
-        self._measured: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
+        self._measurement_trials: dict[FaultSelection, list[FinishedTrial]] = defaultdict(list)
         """The subset of `_trials_of` that was run in order to measure a candidate's failure rate."""
         self._accepted: list[FaultSelection] = []
         """Candidates that have failed, each smaller than the one before."""
         self._passed_without_strict_power = False
         self._interrupted = False
         self._out_of_time = False
-        """True once `_check_time` has refused something."""
+        """True once `_request_time` has refused a trial or a measurement, which gives the result a caveat."""
 
     @property
     def _smallest(self) -> FaultSelection:
@@ -171,7 +171,7 @@ class RealShrinker:
                 self._remove_faults()
                 self._relax_power()
                 self._shorten()
-                self._measure()
+                self._measure_until_reliable()
                 self._remove_settings()
         except KeyboardInterrupt:
             self._interrupted = True
@@ -232,40 +232,37 @@ class RealShrinker:
     def _shorten(self) -> None:
         self.progress.begin("reducing time")
         while self._schedule(self._smallest).time_limit_s > self.short_enough_s:
-            if not self._accept_shorter():
+            for candidate in self._candidates.shorter(self._smallest):
+                is_untried = not self._trials_of[candidate]
+                # If the shortest candidate proves unreliable, a second candidate must be measured.
+                if is_untried and self._accept_if_it_always_fails(candidate, reserved_measurements=2):
+                    break
+            else:  # no shorter candidate was accepted
                 return
 
-    def _accept_shorter(self) -> bool:
-        for candidate in self._candidates.shorter(self._smallest):
-            if self._trials_of[candidate]:
-                continue
-            # If the shortest candidate proves unreliable, a second candidate must be measured.
-            if self._accept_if_it_always_fails(candidate, reserved_measurements=2):
-                return True
-        return False
-
-    def _measure(self) -> None:
+    def _measure_until_reliable(self) -> None:
         """Measures the smallest candidate, and then ever larger ones until one is reliable or the time is up."""
         larger = self._candidates.more_reliable(self._accepted)
         finalists = list(dict.fromkeys([self._smallest, *larger]))[:MAX_MEASUREMENTS]
         for candidate, fallback in zip_longest(finalists, finalists[1:]):
-            if self._measured and not self._check_time(self._measurement_s(candidate)):
+            has_measured_one = bool(self._measurement_trials)  # the first gets whatever time is left
+            if has_measured_one and not self._request_time(self._measurement_s(candidate)):
                 break
-            self._measure_one(candidate, fallback)
+            self._measure(candidate, fallback)
             if self._is_reliable(candidate):
                 return
-        self._measure_one(self._final_choice())  # its measurement may have been cut short
+        self._measure(self._final_choice())  # its measurement may have been cut short
 
-    def _measure_one(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
+    def _measure(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""
         self.progress.begin("measuring")
         missing_runs = self.measured_runs - self._rate(candidate).runs
         tolerated_passes = (1 - RELIABLE_SHARE) * self.measured_runs
-        for batch in self._run([candidate] * missing_runs):
-            self._measured[candidate] += [result.trial for result in batch]
+        for batch in self._run_in_batches([candidate] * missing_runs):
+            self._measurement_trials[candidate] += [result.trial for result in batch]
             rate = self._rate(candidate)
             is_unreliable = rate.runs - rate.failed > tolerated_passes
-            if is_unreliable and fallback and self._check_time(self._measurement_s(fallback)):
+            if is_unreliable and fallback and self._request_time(self._measurement_s(fallback)):
                 return
 
     def _remove_settings(self) -> None:
@@ -277,7 +274,7 @@ class RealShrinker:
         self._accept(chosen)  # shrinking goes on from here, even if a smaller candidate has failed
         remaining = [setting for setting in self.recording.settings if setting not in chosen.removed]
         minimize(remaining, lambda _, subsets: self._accept_fewer_settings(subsets))
-        self._measure_one(self._smallest)
+        self._measure(self._smallest)
 
     def _accept_fewer_settings(self, subsets: Iterable[Sequence[Setting]]) -> int | None:
         """Accepts the first of these subsets of the settings that still fails, and returns its index."""
@@ -289,7 +286,7 @@ class RealShrinker:
 
     def _final_choice(self) -> FaultSelection:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
-        candidates = [self._smallest, *self._measured]
+        candidates = [self._smallest, *self._measurement_trials]
         for candidate in candidates:
             if self._is_reliable(candidate):
                 return candidate
@@ -307,7 +304,7 @@ class RealShrinker:
         return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
 
     def _rate(self, candidate: FaultSelection) -> Rate:
-        trials = self._measured.get(candidate, [])
+        trials = self._measurement_trials.get(candidate, [])
         not_reproduced = [trial for trial in trials if not trial.reproductions]
         inconclusive = len(not_reproduced) - len(_conclusive(not_reproduced))
         return Rate(failed=len(trials) - len(not_reproduced), runs=len(trials), inconclusive=inconclusive)
@@ -323,7 +320,7 @@ class RealShrinker:
         self, candidates: Sequence[FaultSelection], *, reserved_measurements: int = 0
     ) -> FaultSelection | None:
         """Accepts and returns the simplest failing candidate of the first batch that has one."""
-        for batch in self._run(candidates, reserved_measurements):
+        for batch in self._run_in_batches(candidates, reserved_measurements):
             if failing := [result for result in batch if result.trial.reproductions]:
                 self._accept(min(failing, key=_Result.complexity).candidate)
                 return self._smallest
@@ -331,7 +328,7 @@ class RealShrinker:
 
     def _accept_if_it_always_fails(self, candidate: FaultSelection, *, reserved_measurements: int) -> bool:
         failures = 0
-        for batch in self._run([candidate] * CONFIRMATIONS, reserved_measurements):
+        for batch in self._run_in_batches([candidate] * CONFIRMATIONS, reserved_measurements):
             if not all(result.trial.reproductions for result in batch):
                 return False
             failures += len(batch)
@@ -340,7 +337,9 @@ class RealShrinker:
         self._accept(candidate)
         return True
 
-    def _run(self, candidates: Sequence[FaultSelection], reserved_measurements: int = 0) -> Iterator[list[_Result]]:
+    def _run_in_batches(
+        self, candidates: Sequence[FaultSelection], reserved_measurements: int = 0
+    ) -> Iterator[list[_Result]]:
         """Runs one trial of each candidate, as many at once as there are jobs, for as long as the caller iterates.
 
         A candidate is skipped if its trial would not leave time for `reserved_measurements` of the smallest one."""
@@ -353,7 +352,7 @@ class RealShrinker:
             fitting = [
                 candidate
                 for candidate in candidates
-                if self._check_time(self._trial_duration_s(candidate) + reserved_s)
+                if self._request_time(self._trial_duration_s(candidate) + reserved_s)
             ]
             batch, candidates = fitting[: self.runner.jobs], fitting[self.runner.jobs :]
             yield self._run_batch(batch)
@@ -362,7 +361,7 @@ class RealShrinker:
         """Returns the results of the trials that could run, in the order of their candidates."""
         began_s = self.progress.now_s()
         pending = dict(enumerate(candidates, start=len(self.trials) + 1))  # by the number of the trial
-        runs = [self._run_of(number, self._schedule(candidate)) for number, candidate in pending.items()]
+        runs = [self._plan_trial(number, self._schedule(candidate)) for number, candidate in pending.items()]
         results = []
         for run, outcome in self.runner.run(runs, self.progress.refresh):
             candidate = pending.pop(run.number)
@@ -386,7 +385,7 @@ class RealShrinker:
             self.errors.append(outcome.error)
         return trial
 
-    def _run_of(self, number: int, schedule: Schedule) -> RealTrial:
+    def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
         options = {**template.options, **options_without(template.experiment, schedule.removed)}
         run = replace(template, options=options, choices=template.choices | schedule.options, script=schedule.script)
@@ -401,8 +400,7 @@ class RealShrinker:
     def _trial_duration_s(self, candidate: FaultSelection) -> float:
         return self._schedule(candidate).time_limit_s + fmean(self.overheads_s or [0.0])
 
-    def _check_time(self, seconds: float) -> bool:
-        """Returns whether something of this length fits. If it does not, the result gets a caveat."""
+    def _request_time(self, seconds: float) -> bool:
         fits = seconds <= self.progress.time_left_s()
         if not fits:
             self._out_of_time = True

@@ -79,9 +79,9 @@ class Cluster:
         schedules = self.schedules = {}
 
         class Shrinker(RealShrinker):
-            def _run_of(self, number, schedule):
+            def _plan_trial(self, number, schedule):
                 schedules[number] = schedule
-                return super()._run_of(number, schedule)
+                return super()._plan_trial(number, schedule)
 
         template = RealTrial(Experiment(), {}, 0, {}, Script())
         self.shrinker = Shrinker(self, template, Path(), recording, TARGET, self.progress, **options)
