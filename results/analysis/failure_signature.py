@@ -62,6 +62,19 @@ _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
 _NO_CAUSE: Final = Cause(rule="", text="", claims=())
 
 
+def _agree(one: str, other: str) -> bool:
+    """Returns True if two fields are equal, or if either is unknown."""
+    return one == other or not one or not other
+
+
+def _triggers_agree(one: str, other: str) -> bool:
+    if _agree(one, other) or UNKNOWN in (one, other):
+        return True
+    # For a network or process fault, earlier releases stored a term that is no class, such as "failover". So that
+    # class agrees with any such term.
+    return {one, other}.intersection(CLASSES) == {NETWORK_OR_PROCESS}
+
+
 class Failure(msgspec.Struct, frozen=True, order=True):
     """The signature of one symptom. A field that a run or an earlier release left empty is unknown."""
 
@@ -90,8 +103,7 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def may_be(self, other: Failure) -> bool:
         """Returns True if one checker reported both as the same kind of anomaly, and no known detail differs."""
         report_of = attrgetter("system", "workload", "checker", "kind")
-        is_same_report = report_of(self) == report_of(other)
-        return is_same_report and _agree(self.rule, other.rule) and self._details_agree(other)
+        return report_of(self) == report_of(other) and _agree(self.rule, other.rule) and self._details_agree(other)
 
     def has_name_of(self, other: Failure) -> bool:
         """Returns True if both have the same name, whichever checkers reported them, and no known detail differs."""
@@ -129,19 +141,6 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def __str__(self) -> str:
         what = f"{invariant_title(self.rule)} ({self.kind})" if self.rule else self.kind
         return f"{what}, {self.workload or self.checker}"
-
-
-def _agree(one: str, other: str) -> bool:
-    """Returns True if two fields are equal, or if either is unknown."""
-    return one == other or not one or not other
-
-
-def _triggers_agree(one: str, other: str) -> bool:
-    if _agree(one, other) or UNKNOWN in (one, other):
-        return True
-    # For a network or process fault, earlier releases stored a term that is no class, such as "failover". So that
-    # class agrees with any such term.
-    return {one, other}.intersection(CLASSES) == {NETWORK_OR_PROCESS}
 
 
 class Harm(IntEnum):
@@ -304,18 +303,23 @@ def _anomalies(run: Mapping[str, Any], verdict: StoredVerdict) -> Iterator[_Anom
         if cause.rule == CRASH and position in sites:
             cannot_restart = cause.circumstance == CANNOT_RESTART
             signature = msgspec.structs.replace(signature, site=sites[position], cannot_restart=cannot_restart)
-        text = plain(anomaly.text, 1200)
-        brief = brief_text(anomaly) + amount_of(anomaly, verdict, cause)
-        explanation = _explanation(cause, position)
-        observed = ObservedFailure(
-            signature,
-            text,
-            cause="" if cause.is_missing else explanation,
-            returned="returned_ns" in anomaly.details and not signature.rule,
-            events=cause.events if explanation else (),
-            brief="" if brief == text else brief,
-        )
+        observed = _with_texts(signature, position, verdict, cause)
         yield _Anomaly(observed, anomaly.operations, cause.circumstance, position)
+
+
+def _with_texts(signature: Failure, position: int, verdict: StoredVerdict, cause: Cause) -> ObservedFailure:
+    anomaly = verdict.anomalies[position]
+    text = plain(anomaly.text, 1200)
+    brief = brief_text(anomaly) + amount_of(anomaly, verdict, cause)
+    explanation = _explanation(cause, position)
+    return ObservedFailure(
+        signature,
+        text,
+        cause="" if cause.is_missing else explanation,
+        returned="returned_ns" in anomaly.details and not signature.rule,
+        events=cause.events if explanation else (),
+        brief="" if brief == text else brief,
+    )
 
 
 def brief_text(anomaly: StoredAnomaly) -> str:

@@ -194,18 +194,18 @@ class RunModel:
         return {}
 
     def about(self, operations: Iterable[Operation]) -> Self:
-        """Returns the model of the one group that holds these operations, or this model if there is no such group."""
+        """Narrows the model to the replication group that holds these operations, if they are all in one group."""
         is_sharded = "" not in self.groups
         if not is_sharded:
             return self
         names = self.groups_of(operations)
         are_all_known = names <= self.groups.keys()
-        if len(self.groups) == 1:
-            if are_all_known:
-                return self
+        if len(self.groups) == 1 and not are_all_known:
             # The only known group may not hold these keys. An empty group keeps its leaders from being blamed.
             return self._by_group.setdefault(UNLOCATED, replace(self, group_name=UNLOCATED))
-        return self._model_of_group(names.pop()) if len(names) == 1 and are_all_known else self
+        if len(self.groups) > 1 and len(names) == 1 and are_all_known:
+            return self._model_of_group(names.pop())
+        return self
 
     def _model_of_group(self, name: str) -> Self:
         if name not in self._by_group:

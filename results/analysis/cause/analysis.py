@@ -106,15 +106,43 @@ LISTED_LAST: Final = {TWO_LEADERS: 1, LAGGING_NODE: 2}
 """The sort order of circumstances that name no fault. All others have 0 and come first, because they say more."""
 
 Causes = dict[int, Cause]
-"""The cause of each anomaly, by position."""
 Circumstances = dict[int, Circumstance]
-"""The circumstance of each anomaly, by position."""
+"""The keys of both are the positions of anomalies."""
 
 
 class _Rank(IntEnum):
     """The order of violations. A safety violation explains why a node crashes, and a crash why a cluster stalls."""
 
     SAFETY, CRASH, STALL, INFERRED, FINAL_CHECK = range(5)
+
+
+class _ExampleRank(NamedTuple):
+    """A sort key for the anomalies of one cause. The lowest is the clearest example."""
+
+    is_unexplained: bool
+    missing_operations: int
+    """The number of operations that the cause mentions and the anomaly lacks, or 1 if the cause mentions none."""
+    lacks_values: bool
+    size: int
+
+
+def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRank:
+    # The claims that `disagreement` appends are about final reads, which an anomaly need not contain.
+    main_claims = [claim for claim in claims if claim.fact not in ("returned", "missed")]
+    cited = {claim.operation for claim in main_claims if claim.operation is not None}
+    return _ExampleRank(
+        is_unexplained=any(claim.fact == NOT_KNOWN for claim in claims),
+        missing_operations=len(cited - {*anomaly.operations}) if cited else 1,
+        lacks_values=is_about_indexes(anomaly) or not anomaly.operations,
+        size=len(anomaly.operations),
+    )
+
+
+def _merge_into_clearest(found: Causes, anomalies: Sequence[StoredAnomaly]) -> Cause:
+    """Merges the causes of several anomalies, keeping the text of the clearest."""
+    positions = sorted(found)  # so that the earlier anomaly wins a tie
+    ordered = sorted(positions, key=lambda position: _example_rank(found[position].claims, anomalies[position]))
+    return replace(found[ordered[0]], anomalies=tuple(ordered))
 
 
 def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
@@ -168,15 +196,15 @@ class _Violations:
         ranks = _ranks(self._anomalies, self._evidence)
         sizes = {invariant: len(explained) for invariant, explained in self._by_invariant.items()}
         invariants = sorted(sizes, key=lambda invariant: (ranks.get(invariant, _Rank.INFERRED), -sizes[invariant]))
-        return [self._with_details(merged) for invariant in invariants for merged in self._merged(invariant)]
+        return [self._with_details(merged) for invariant in invariants for merged in self._causes_of(invariant)]
 
-    def _merged(self, invariant: str) -> list[Cause]:
+    def _causes_of(self, invariant: str) -> list[Cause]:
         """Returns one cause for all anomalies of an invariant, except that each crash site gets its own."""
         sites = crash_sites(self._anomalies)
         by_site: dict[str, Causes] = {}
         for position, violation in self._by_invariant[invariant].items():
             by_site.setdefault(sites.get(position, ""), {})[position] = violation
-        return [_merge(same_site, self._anomalies) for same_site in by_site.values()]
+        return [_merge_into_clearest(same_site, self._anomalies) for same_site in by_site.values()]
 
     def _with_details(self, violation: Cause) -> Cause:
         if violation.rule == CRASH:
@@ -233,10 +261,10 @@ def _other_causes(
     """Explains the anomalies that violate no known invariant: one cause for each circumstance, and one for the rest."""
     circumstances = _find_circumstances(sorted(positions), anomalies, evidence)
     groups = _group_by_circumstance(circumstances)
-    result = [_describe(name, group, anomalies, evidence, stale) for name, group in groups.items()]
-    rest = {position: _by_events(anomalies[position], evidence) for position in positions - circumstances.keys()}
-    if rest:
-        result.append(_with_context_of_clearest(_merge(rest, anomalies), anomalies, evidence))
+    result = [_cause_from_circumstance(name, group, anomalies, evidence, stale) for name, group in groups.items()]
+    if unexplained := positions - circumstances.keys():
+        rest = {position: _cause_from_events(anomalies[position], evidence) for position in unexplained}
+        result.append(_with_context_of_clearest(_merge_into_clearest(rest, anomalies), anomalies, evidence))
     return result
 
 
@@ -291,20 +319,21 @@ def _is_informative(hypothesis: Explanation, kind: str, operations: Sequence[Ope
     return True
 
 
-def _group_by_circumstance(explained: Circumstances) -> dict[str, Circumstances]:
+def _group_by_circumstance(circumstances: Circumstances) -> dict[str, Circumstances]:
     """Groups anomalies by the id of their circumstance. Losses come first, and then the other groups, largest first."""
-    failovers = [{*found.nodes} for found in explained.values() if found.id == DEPOSED_LEADER]
+    failover_nodes = [set(found.nodes) for found in circumstances.values() if found.id == DEPOSED_LEADER]
     groups: dict[str, Circumstances] = {}
-    for position, found in explained.items():
-        # A deposed leader that goes on serving is also one of two leaders.
-        name = DEPOSED_LEADER if found.id == TWO_LEADERS and {*found.nodes} in failovers else found.id
-        groups.setdefault(name, {})[position] = found
+    for position, circumstance in circumstances.items():
+        name = circumstance.id
+        if name == TWO_LEADERS and set(circumstance.nodes) in failover_nodes:
+            name = DEPOSED_LEADER  # a deposed leader that goes on serving is also one of two leaders
+        groups.setdefault(name, {})[position] = circumstance
     losses = {name for name, group in groups.items() if any(found.is_loss for found in group.values())}
     names = sorted(groups, key=lambda name: (name not in losses, LISTED_LAST.get(name, 0), -len(groups[name])))
     return {name: groups[name] for name in names}
 
 
-def _describe(
+def _cause_from_circumstance(
     name: str, group: Circumstances, anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
 ) -> Cause:
     """Describes the clearest anomaly of a circumstance, and says how many operations went wrong in the same way."""
@@ -358,7 +387,7 @@ def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[in
 # Related events
 
 
-def _by_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+def _cause_from_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
     """Explains an anomaly by a reduced schedule or by related events, or says that its cause is not known."""
     schedule = evidence.run.get("shrunk")
     if schedule and isinstance(schedule, str):
@@ -418,35 +447,3 @@ def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause
         text = f"The replication group of {plain(key, 200)} is unknown, and so is its leader"
         caveats.append(Claim(text=text, fact=CAVEAT))
     return with_account(replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
-
-
-# The clearest anomaly of a cause
-
-
-class _ExampleRank(NamedTuple):
-    """A sort key for the anomalies of one cause. The lowest is the clearest example."""
-
-    is_unexplained: bool
-    missing_operations: int
-    """The number of operations that the cause mentions and the anomaly lacks, or 1 if the cause mentions none."""
-    lacks_values: bool
-    size: int
-
-
-def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRank:
-    # The claims that `disagreement` appends are about final reads, which an anomaly need not contain.
-    main_claims = [claim for claim in claims if claim.fact not in ("returned", "missed")]
-    cited = {claim.operation for claim in main_claims if claim.operation is not None}
-    return _ExampleRank(
-        is_unexplained=any(claim.fact == NOT_KNOWN for claim in claims),
-        missing_operations=len(cited - {*anomaly.operations}) if cited else 1,
-        lacks_values=is_about_indexes(anomaly) or not anomaly.operations,
-        size=len(anomaly.operations),
-    )
-
-
-def _merge(found: Causes, anomalies: Sequence[StoredAnomaly]) -> Cause:
-    """Merges the causes of several anomalies, keeping the text of the clearest."""
-    positions = sorted(found)  # so that the earlier anomaly wins a tie
-    ordered = sorted(positions, key=lambda position: _example_rank(found[position].claims, anomalies[position]))
-    return replace(found[ordered[0]], anomalies=tuple(ordered))

@@ -1,9 +1,9 @@
 """Explains anomalies by their circumstances, using only what every run records: the history, faults and status polls.
 
 A circumstance is the situation in which an anomaly happened, such as a failover. Most anomalies contain a `Miss`: a
-`write`, a later `reader` that did not see it, and the `sightings`, which are the reads that did. Each rule returns a
-circumstance or None, and builds its sentence from claims, for example: "n1 acknowledged write 3 of r0 at 4.0 s",
-", 60 ms before it was paused", ", and the write was gone".
+`write`, a later `reader` that did not see it, and the `sightings`, which are the reads that did. `seen_after(time)`
+returns the later sightings. Each rule returns a circumstance or None, and builds its sentence from claims, for example:
+"n1 acknowledged write 3 of r0 at 4.0 s", ", 60 ms before it was paused", ", and the write was gone".
 
 A sentence states only facts about the nodes that served the anomaly's operations: a fault that hit other nodes at that
 time explains nothing. Events count as close if they are at most NEAR_NS apart.
@@ -323,9 +323,8 @@ def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evid
 
 
 def _stale_read(name: str, state: Claim, miss: Miss) -> Circumstance:
-    return Circumstance(
-        name, miss.reader, [_served_claim(miss.reader), state, _missed_claim(miss)], [miss.reader.node or ""]
-    )
+    claims = [_served_claim(miss.reader), state, _missed_claim(miss)]
+    return Circumstance(name, miss.reader, claims, [miss.reader.node or ""])
 
 
 def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -341,12 +340,8 @@ def _lagging_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     lag = _lag_in_time(miss, leader) or _lag_in_log(miss, leader)
     if lag is None:
         return None
-    claims = [
-        _served_claim(miss.reader),
-        _missed_claim(miss),
-        lag,
-        *no_fault(miss.write.invoke.time - NEAR_NS, end, evidence),
-    ]
+    claims = [_served_claim(miss.reader), _missed_claim(miss), lag]
+    claims += no_fault(miss.write.invoke.time - NEAR_NS, end, evidence)
     return Circumstance(LAGGING_NODE, miss.reader, claims, [node])
 
 
@@ -405,9 +400,11 @@ def _during_two_leaders(operations: Sequence[Operation], evidence: Evidence) -> 
     """Detects an operation that went to the older of two leaders, or to any node while two led in the same term."""
     for operation in operations:
         leaders = [*confirmed_leaders(operation.done_ns, evidence)]
+        if len(leaders) < 2 or operation.outcome is not EventType.OK or not operation.node:
+            continue
+        older, newer = leaders[:2]
         # Where terms exist, a deposed leader that has not yet noticed is normal unless it serves.
-        is_suspect = len(leaders) > 1 and (operation.node == leaders[0].node or leaders[0].term == leaders[1].term)
-        if is_suspect and operation.outcome is EventType.OK and operation.node:
+        if operation.node == older.node or older.term == newer.term:
             nodes = [each.node for each in leaders]
             text = f"{describe_operation(operation)} was served through {operation.node}"
             claims = [

@@ -34,65 +34,66 @@ def crash_time(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
     return lines[0].time if lines else None
 
 
+def _response_times(node: str, exits: Sequence[ServerExit], evidence: Evidence) -> list[int]:
+    """Returns when a node answered status polls and served requests.
+
+    A client may follow a redirect unnoticed. So if the node seems to have answered a poll while it was down, all its
+    polls are disregarded, and likewise for requests."""
+    downtimes = [(old.time + REPLICATION_NS, new.started) for old, new in pairwise(exits)]
+    credible = []
+    for times in (_poll_times(node, exits, evidence), served_times([node], evidence)):
+        if not any(begin < time < end for begin, end in downtimes for time in times):
+            credible += times
+    return credible
+
+
+def _poll_times(node: str, exits: Sequence[ServerExit], evidence: Evidence) -> list[int]:
+    """Returns when a node answered status polls, except where a restarted server failed right afterwards."""
+    timeline = evidence.node_timelines.get(node)
+    states = timeline.states if timeline else ()
+    # A state with a line comes from a trace rather than a poll.
+    polls = [state.time for state in states if state.role != UNAVAILABLE and not state.line]
+    for restarted in exits[1:]:
+        answered = {time for time in polls if restarted.started <= time <= restarted.time}
+        if restarted.code not in ORDERLY_CODES and answered and restarted.time - min(answered) < NEAR_NS:
+            polls = [time for time in polls if time not in answered]
+    return polls
+
+
+def _exits_like_crash(exits: Sequence[ServerExit], crash_ns: int, since_ns: int) -> list[ServerExit]:
+    """Returns the exits since `since_ns` that have the same code as the crash that was reported at `crash_ns`."""
+    # Exits during a fault that restarts the server are no anomalies, so the reported one need not be the first.
+    reported = next((each for each in exits if crash_ns - REPLICATION_NS <= each.time <= crash_ns + NEAR_NS), None)
+    if reported is None or reported.code in ORDERLY_CODES:
+        return []
+    return [each for each in exits if each.code == reported.code and each.time >= since_ns]
+
+
 class Crash:
     """What is known about a server around the crash that an anomaly reports at `time`."""
 
     def __init__(self, anomaly: StoredAnomaly, time: int, evidence: Evidence) -> None:
         self._anomaly = anomaly
-        self._evidence = evidence
         self.node = plain(anomaly.details.get("node"), 200)
         self.error = crash_error(anomaly) or anomaly.text
         self.exits = [_read_exit(stored) for stored in evidence.exits if stored.get("node") == self.node]
-        self._responses_ns = self._response_times()
-        self._responded_ns = max((response for response in self._responses_ns if response < time), default=None)
+        responses_ns = _response_times(self.node, self.exits, evidence)
+        self._last_response_in_run_ns = max(responses_ns, default=0)
+        self._responded_ns = max((response for response in responses_ns if response < time), default=None)
         """The last response before the crash."""
-        self._repeats = self._same_exits(time)
-        """The crash and its repetitions: all exits with its code since that response."""
-        self.failed_ns = min([time, *(repeat.time for repeat in self._repeats)])
+        self._crashes = _exits_like_crash(self.exits, time, since_ns=self._responded_ns or 0)
+        self.failed_ns = min([time, *(crash.time for crash in self._crashes)])
         self.healthy_until_ns = self.failed_ns if self._responded_ns is None else self._responded_ns
 
     @property
     def cannot_restart(self) -> bool:
         """True if the server exited repeatedly, and has not responded since its last start."""
-        return len(self._repeats) > 1 and max(self._responses_ns, default=0) < self._repeats[-1].started
+        return len(self._crashes) > 1 and self._last_response_in_run_ns < self._crashes[-1].started
 
     @property
     def _failed_to_start(self) -> bool:
         """True if even the first of the processes that exited never responded."""
-        return self.cannot_restart and (self._responded_ns or 0) < self._repeats[0].started
-
-    def _response_times(self) -> list[int]:
-        """Returns when the node answered status polls and served requests.
-
-        A client may follow a redirect unnoticed. So if the node seems to have answered a poll while it was down, all
-        its polls are disregarded, and likewise for requests."""
-        credible = []
-        for times in (self._poll_times(), served_times([self.node], self._evidence)):
-            if not any(map(self._was_down, times)):
-                credible += times
-        return credible
-
-    def _poll_times(self) -> list[int]:
-        """Returns when the node answered status polls, except where a restarted server failed right afterwards."""
-        timeline = self._evidence.node_timelines.get(self.node)
-        states = timeline.states if timeline else ()
-        # A state with a line comes from a trace rather than a poll.
-        polls = [state.time for state in states if state.role != UNAVAILABLE and not state.line]
-        for process in self.exits[1:]:
-            answered = {time for time in polls if process.started <= time <= process.time}
-            if process.code not in ORDERLY_CODES and answered and process.time - min(answered) < NEAR_NS:
-                polls = [time for time in polls if time not in answered]
-        return polls
-
-    def _was_down(self, time: int) -> bool:
-        return any(old.time + REPLICATION_NS < time < new.started for old, new in pairwise(self.exits))
-
-    def _same_exits(self, time: int) -> list[ServerExit]:
-        # Exits during a fault that restarts the server are no anomalies, so the reported one need not be the first.
-        reported = next((each for each in self.exits if time - REPLICATION_NS <= each.time <= time + NEAR_NS), None)
-        if reported is None or reported.code in ORDERLY_CODES:
-            return []
-        return [each for each in self.exits if each.code == reported.code and each.time >= (self._responded_ns or 0)]
+        return self.cannot_restart and (self._responded_ns or 0) < self._crashes[0].started
 
     def sentence(self, prefix: str) -> Claim:
         """Says when the server last responded, and when it failed."""
@@ -109,12 +110,12 @@ class Crash:
         """Returns the crash as the last event of its cause's account."""
         if self._failed_to_start:
             text = "failed to start"
-        elif self._repeats or "exit_code" in self._anomaly.details:
+        elif self._crashes or "exit_code" in self._anomaly.details:
             text = "crashed"
         else:
             text = "logged the failure"
-        if len(self._repeats) > 1:
-            text += f", the first of at least {len(self._repeats)} times"
+        if len(self._crashes) > 1:
+            text += f", the first of at least {len(self._crashes)} times"
         return Claim(text=text, fact=FAILURE, node=self.node, time=self.failed_ns)
 
 

@@ -14,11 +14,7 @@ import msgspec
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
-from raftstorm.results.analysis.cause.direct_violations import (
-    CRASH,
-    NODE_FAILED,
-    ROUNDING_NS,
-)
+from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.preceding_faults import anomaly_time_ns
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
@@ -65,31 +61,38 @@ def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Ev
 
 
 def _covered(verdict: StoredVerdict, patterns: Sequence[str], system: str, evidence: Evidence) -> dict[int, str]:
-    """Maps the position of each covered anomaly to its pattern.
-
-    An anomaly is covered if a pattern matches it, or if it is another symptom or a consequence of one that matches."""
+    """Maps the position of each covered anomaly to its pattern. The first of the three rules that applies wins."""
     run = {"options": {"system": system}}  # all that a signature needs of run.json
     failures = signatures(run, verdict)
+    groups = failure_groups(run, verdict)
+
+    # 1. A pattern matches a bug's primary symptom. Expecting stale reads must not hide lost writes that also cause one.
     matched: dict[int, str] = {}
-    other_symptoms: dict[int, str] = {}
-    for group in failure_groups(run, verdict):
-        # Only the primary symptom is matched: expecting stale reads must not hide lost writes that also cause one.
-        primaries = [position for position, failure in failures.items() if failure == group.primary]
-        for position in primaries:
+    for group in groups:
+        for position in _positions_of([group.primary], failures):
             anomaly = verdict.anomalies[position]
             if pattern := matching_pattern(group.primary, _message(anomaly), patterns, circumstances_of(anomaly)):
                 matched[position] = pattern
-        if all(position in matched for position in primaries):
-            symptoms = [position for position, failure in failures.items() if failure in group.symptoms]
-            other_symptoms |= dict.fromkeys(symptoms, matched[primaries[0]])
+    covered = dict(matched)
 
+    # 2. It is another symptom of a bug whose primary anomalies all match. Of several such bugs, the last counts.
+    for group in reversed(groups):
+        primaries = _positions_of([group.primary], failures)
+        if all(position in matched for position in primaries):
+            for position in _positions_of(group.symptoms, failures):
+                covered.setdefault(position, matched[primaries[0]])
+
+    # 3. It may be a consequence of an anomaly that matches.
     times = {position: anomaly_time_ns(verdict.anomalies[position], evidence) for position in failures}
-    consequences: dict[int, str] = {}
     for known, pattern in matched.items():
         for position, failure in failures.items():
             if _may_follow(failures[known], times[known], failure, times[position]):
-                consequences.setdefault(position, pattern)
-    return consequences | other_symptoms | matched
+                covered.setdefault(position, pattern)
+    return covered
+
+
+def _positions_of(symptoms: Sequence[Failure], failures: dict[int, Failure]) -> list[int]:
+    return [position for position, failure in failures.items() if failure in symptoms]
 
 
 def _message(anomaly: StoredAnomaly) -> str:

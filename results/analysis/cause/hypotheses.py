@@ -39,11 +39,7 @@ from raftstorm.results.storage.untrusted_values import listing, plain
 APPLIED_TWICE: Final = "applied-twice"
 REFUSED_BUT_APPLIED: Final = "refused-but-applied"
 NEVER_APPLIED: Final = "never-applied"
-VERBS: Final = {
-    APPLIED_TWICE: "applied twice",
-    REFUSED_BUT_APPLIED: "applied",
-    NEVER_APPLIED: "never applied",
-}
+VERBS: Final = {APPLIED_TWICE: "applied twice", REFUSED_BUT_APPLIED: "applied", NEVER_APPLIED: "never applied"}
 _MAYBE_REPEATED: Final = "maybe-repeated"
 """A weaker form of APPLIED_TWICE, used only while searching: each repetition of a write may or may not take effect."""
 MAX_RETRIES: Final = 4
@@ -78,28 +74,33 @@ def explain_keys(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict
     """Returns, for the anomalies' keys, the best hypothesis that makes each key valid, unless a rival is as good.
 
     One bug tends to do the same to several keys, so a kind that fits more of them is preferred."""
-    by_key: dict[str | None, StoredAnomaly] = {}
-    for anomaly in anomalies:
-        if operations := evidence.operations_at(anomaly.operations):
-            by_key.setdefault(operations[-1].key, anomaly)
-    deadline = time.process_time() + TIME_LIMIT_S
-    budget = Budget(lambda: deadline - time.process_time())
-    fits = {}
-    for key, anomaly in islice(by_key.items(), MAX_KEYS):
-        if checkers := _deciding_checkers(key, anomaly, evidence, budget):
-            fits[key] = _KeySearch(key, anomaly, checkers, evidence, budget).fitting()
-    keys_explained = Counter(hypothesis.kind for hypotheses in fits.values() for hypothesis in hypotheses)
+    by_key = _fitting_by_key(anomalies, evidence)
+    keys_explained = Counter(hypothesis.kind for hypotheses in by_key.values() for hypothesis in hypotheses)
 
     def support(hypothesis: Hypothesis) -> tuple[int, bool]:
         return keys_explained[hypothesis.kind], hypothesis.is_slow
 
     explanations = {}
-    for key, found in fits.items():
-        if found:
-            best, *rivals = sorted(found, key=support, reverse=True)
-            if all(support(best) > support(each) for each in rivals):
+    for key, hypotheses in by_key.items():
+        if hypotheses:
+            best, *rivals = sorted(hypotheses, key=support, reverse=True)
+            if all(support(best) > support(rival) for rival in rivals):
                 explanations[key] = Explanation(best, rivals)
     return explanations
+
+
+def _fitting_by_key(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> dict[str | None, list[Hypothesis]]:
+    first_anomalies: dict[str | None, StoredAnomaly] = {}
+    for anomaly in anomalies:
+        if operations := evidence.operations_at(anomaly.operations):
+            first_anomalies.setdefault(operations[-1].key, anomaly)
+    deadline = time.process_time() + TIME_LIMIT_S
+    budget = Budget(lambda: deadline - time.process_time())
+    hypotheses = {}
+    for key, anomaly in islice(first_anomalies.items(), MAX_KEYS):
+        if checkers := _deciding_checkers(key, anomaly, evidence, budget):
+            hypotheses[key] = _KeySearch(key, anomaly, checkers, evidence, budget).fitting()
+    return hypotheses
 
 
 def _deciding_checkers(key: str | None, anomaly: StoredAnomaly, evidence: Evidence, budget: Budget) -> list[Checker]:
@@ -159,16 +160,18 @@ class _KeySearch:
 
     def _single_write(self, kind: str, writes: Sequence[Operation]) -> Hypothesis | None:
         """Returns the first hypothesis of this kind, about a single write, that makes the key valid."""
-        named = [op for op in writes[MAX_CANDIDATES:] if op.invoked in self._mentioned]
-        for write in (*writes[:MAX_CANDIDATES], *named):
-            if self._is_valid(kind, [write]):
+        for position, write in enumerate(writes):
+            is_candidate = position < MAX_CANDIDATES or write.invoked in self._mentioned
+            if is_candidate and self._is_valid_if(kind, [write]):
                 return Hypothesis(kind, write, _duration(write) > self._slow_ns)
         return None
 
     def _several_refused(self, refused: Sequence[Operation]) -> Hypothesis | None:
         """Finds a minimal set of refused writes that were applied. A leader that steps down refuses many at once."""
         needed = [*refused[:MAX_CANDIDATES]]
-        if not any(op.invoked in self._mentioned for op in needed) or not self._is_valid(REFUSED_BUT_APPLIED, needed):
+        if not any(op.invoked in self._mentioned for op in needed) or not self._is_valid_if(
+            REFUSED_BUT_APPLIED, needed
+        ):
             return None
         return self._minimal(needed, tested_as=REFUSED_BUT_APPLIED, reported_as=REFUSED_BUT_APPLIED)
 
@@ -176,7 +179,7 @@ class _KeySearch:
         """Finds a minimal set of repeated writes. A driver may retry many, and repeatedly, during a client fault."""
         exposed = [op for op in self._operations if op.outcome is not EventType.FAIL and self._met_client_fault(op)]
         for retries in range(1, MAX_RETRIES + 1):  # a write is repeated once for each time that it is listed
-            if exposed and self._is_valid(_MAYBE_REPEATED, exposed * retries):
+            if exposed and self._is_valid_if(_MAYBE_REPEATED, exposed * retries):
                 return self._minimal(exposed * retries, tested_as=_MAYBE_REPEATED, reported_as=APPLIED_TWICE)
         return None
 
@@ -187,19 +190,19 @@ class _KeySearch:
     def _minimal(self, needed: list[Operation], *, tested_as: str, reported_as: str) -> Hypothesis | None:
         """Drops each of the writes without which the key stays valid. Returns None if the time runs out."""
         began_s = time.process_time()
-        self._is_valid(tested_as, needed)  # only to measure how long a valid history takes
+        self._is_valid_if(tested_as, needed)  # only to measure how long a valid history takes
         # An invalid history takes far longer, because the checker then looks for its smallest counterexample. So each
         # further check gets a time limit.
         limit_s = MIN_RECHECK_S + SLOW_FACTOR * (time.process_time() - began_s)
         for position in reversed(range(len(needed))):
             fewer = needed[:position] + needed[position + 1 :]
-            if self._is_valid(tested_as, fewer, limit_s):
+            if self._is_valid_if(tested_as, fewer, limit_s):
                 needed = fewer
         if self._budget.seconds_left() <= 0:
             return None
         return Hypothesis(reported_as, needed[0], _duration(needed[0]) > self._slow_ns, needed[1:])
 
-    def _is_valid(self, kind: str, writes: Sequence[Operation], limit_s: float = TIME_LIMIT_S) -> bool:
+    def _is_valid_if(self, kind: str, writes: Sequence[Operation], limit_s: float = TIME_LIMIT_S) -> bool:
         if self._budget.seconds_left() <= 0:
             return False
         recording = _recording(_assumed_events(self._operations, kind, writes))

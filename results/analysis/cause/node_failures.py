@@ -7,7 +7,6 @@ The cause of a crash has two parts: its origin, which is a damaged file or else 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
 from typing import NamedTuple
 
 from msgspec.structs import replace
@@ -30,6 +29,18 @@ from raftstorm.results.model.logs.lines import WARNING
 from raftstorm.results.storage.claims import FRAME, UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, mappings, plain, whole
+
+
+class _Origin(NamedTuple):
+    """What preceded a crash."""
+
+    claims: Sequence[Claim]
+    """The beginning of the cause's text."""
+    period: tuple[int, int]
+    """The period whose faults belong in the cause's account, which is its list of events."""
+    events: Sequence[Claim] = ()
+    """Further events for that account."""
+    caveats: Sequence[Claim] = ()
 
 
 def crash_cause(violation: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
@@ -57,38 +68,6 @@ def crash_cause(violation: Cause, anomalies: Sequence[StoredAnomaly], evidence: 
         notes=(*frames, *origin.caveats),
     )
     return with_account(explained, Suspects({crash.node: origin.period}, [*origin.events, crash.event()]), evidence)
-
-
-def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
-    """Explains why a node or a cluster did not recover, by the last fault since it served a request."""
-    node = anomaly.details.get("node")
-    nodes = [node] if isinstance(node, str) else evidence.nodes
-    outage_ns = whole(anomaly.details.get("time")) or evidence.end_ns
-    served_ns = max((time for time in served_times(nodes, evidence) if time <= outage_ns), default=0)
-    who = plain(node or "The cluster", 200)
-    text = f"{who} last served a request at {format_time(served_ns)}" if served_ns else f"{who} had served no request"
-    claims = [Claim(text=text, fact=LAST_RESPONSE, time=served_ns, until=outage_ns, node=who if node else None)]
-    period = (served_ns - NEAR_NS, outage_ns)
-    if fault := _last_fault_event(nodes, *period, evidence):
-        claims.append(replace(fault, text=f". {fault.as_sentence()}"))
-    if isinstance(node, str):
-        until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
-        if error := lasting_error(node, claims[-1].span_ns[0], until_ns, evidence):
-            claims.append(replace(error, text=f", and then kept logging: {error.text}"))
-    return with_account(cause(UNKNOWN, claims, [position]), Suspects(dict.fromkeys(nodes, period)), evidence)
-
-
-@dataclass
-class _Origin:
-    """What preceded a crash."""
-
-    claims: list[Claim]
-    """The beginning of the cause's text."""
-    period: tuple[int, int]
-    """The period whose faults belong in the cause's account."""
-    events: list[Claim] = field(default_factory=list)
-    """Further events for that account."""
-    caveats: Sequence[Claim] = ()
 
 
 def _origin(crash: Crash, evidence: Evidence) -> _Origin:
@@ -139,18 +118,17 @@ def _blamed_damage(damages: Sequence[Damage], crash: Crash, warnings: str) -> Da
 def _origin_in_file(damage: Damage, warnings: Sequence[Claim], crash: Crash, evidence: Evidence) -> _Origin:
     event = fault_event(damage.fault, crash.node, evidence)
     damaged_ns, _ = event.span_ns  # later faults only delayed the crash
-    origin = _Origin([replace(event, text=f"{event.as_sentence()}, and {damage.text}")], (damaged_ns, damaged_ns))
-    _add_earlier_disk_error(origin, damaged_ns, crash, evidence)
+    disk_clauses, events = _disk_error_before(damaged_ns, crash, evidence)
+    claims = [replace(event, text=f"{event.as_sentence()}, and {damage.text}"), *disk_clauses]
     suspected = [damage]
     mentions = [line for line in warnings if names_file(line.text, damage.path) and line.text not in crash.error]
     if mentions:
-        origin.claims.append(replace(mentions[0], text=f". It then logged: {mentions[0].text}"))
-        origin.events.append(mentions[0])
+        claims.append(replace(mentions[0], text=f". It then logged: {mentions[0].text}"))
+        events.append(mentions[0])
     elif not names_file(crash.error, damage.path):
         # Errors seldom name a missing file, so the files that the same fault lost are suspected too.
         suspected += [other for other in damage_of(damage.fault, crash.node) if other.only_under_posix]
-    origin.caveats = caveats_of(suspected)
-    return origin
+    return _Origin(claims, (damaged_ns, damaged_ns), events, caveats_of(suspected))
 
 
 def _origin_in_fault(damages: Sequence[Damage], crash: Crash, evidence: Evidence) -> _Origin:
@@ -163,26 +141,46 @@ def _origin_in_fault(damages: Sequence[Damage], crash: Crash, evidence: Evidence
     if event is None:
         return _Origin([], recent)
     lost_files = [damage for damage in damages if damage.fault.id == (event.fault or "") and damage.only_under_posix]
-    origin = _Origin([replace(event, text=event.as_sentence())], recent, caveats=caveats_of(lost_files))
     fault_ns, _ = event.span_ns
-    _add_earlier_disk_error(origin, fault_ns, crash, evidence)
-    return origin
+    disk_clauses, events = _disk_error_before(fault_ns, crash, evidence)
+    return _Origin([replace(event, text=event.as_sentence()), *disk_clauses], recent, events, caveats_of(lost_files))
 
 
-def _add_earlier_disk_error(origin: _Origin, fault_ns: int, crash: Crash, evidence: Evidence) -> None:
-    """Adds the last disk error before a fault, and the exit that it caused. A restart often only reveals such harm."""
+def _disk_error_before(fault_ns: int, crash: Crash, evidence: Evidence) -> tuple[list[Claim], list[Claim]]:
+    """Returns a clause about the last disk error before a fault, and an event for the exit that the error caused.
+
+    Either may be missing. The disk error matters because a restart often only reveals its harm."""
     begin = 0 if crash.cannot_restart else crash.healthy_until_ns - NEAR_NS
     earlier = evidence.during(begin, fault_ns - 1, _faults_on([crash.node], 0, crash.failed_ns, evidence))
     disk_errors = [fault for fault in earlier if str(fault.details.get("shape")) in DISK_ERRORS]
     if not disk_errors:
-        return
+        return [], []
     event = fault_event(disk_errors[-1], crash.node, evidence)
-    origin.claims.append(replace(event, text=f"; earlier, {event.moment}, {crash.node} {event.text}"))
+    clause = replace(event, text=f"; earlier, {event.moment}, {crash.node} {event.text}")
     for exited in crash.exits:
         is_caused = disk_errors[-1].overlaps(exited.time, exited.time) and exited.code not in ORDERLY_CODES
         if is_caused and (logged := exited.crash()):
-            origin.events.append(Claim(text=f"exited: {plain(logged.error, 200)}", node=crash.node, time=exited.time))
-            return
+            return [clause], [Claim(text=f"exited: {plain(logged.error, 200)}", node=crash.node, time=exited.time)]
+    return [clause], []
+
+
+def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+    """Explains why a node or a cluster did not recover, by the last fault since it served a request."""
+    node = anomaly.details.get("node")
+    nodes = [node] if isinstance(node, str) else evidence.nodes
+    outage_ns = whole(anomaly.details.get("time")) or evidence.end_ns
+    served_ns = max((time for time in served_times(nodes, evidence) if time <= outage_ns), default=0)
+    who = plain(node or "The cluster", 200)
+    text = f"{who} last served a request at {format_time(served_ns)}" if served_ns else f"{who} had served no request"
+    claims = [Claim(text=text, fact=LAST_RESPONSE, time=served_ns, until=outage_ns, node=who if node else None)]
+    period = (served_ns - NEAR_NS, outage_ns)
+    if fault := _last_fault_event(nodes, *period, evidence):
+        claims.append(replace(fault, text=f". {fault.as_sentence()}"))
+    if isinstance(node, str):
+        until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
+        if error := lasting_error(node, claims[-1].span_ns[0], until_ns, evidence):
+            claims.append(replace(error, text=f", and then kept logging: {error.text}"))
+    return with_account(cause(UNKNOWN, claims, [position]), Suspects(dict.fromkeys(nodes, period)), evidence)
 
 
 def _faults_on(nodes: Sequence[str], begin: int, end: int, evidence: Evidence) -> list[Fault]:

@@ -17,11 +17,7 @@ from raftstorm.checkers.fault_effects import CRASHES, OUTAGES, Effect
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.circumstances import DEPOSED_LEADER, LOST_IN_POWER_LOSS, TWO_LEADERS
-from raftstorm.results.analysis.cause.direct_violations import (
-    CANNOT_RESTART,
-    NODE_FAILED,
-    from_simulator,
-)
+from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART, NODE_FAILED, from_simulator
 from raftstorm.results.analysis.cause.disruptions import REPLICATION_NS, cited_faults, victims
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
 from raftstorm.results.analysis.cause.formatting import is_delete
@@ -67,13 +63,13 @@ class _FaultAttribution:
         self._anomaly = anomaly
         self._cause = cause
         self._evidence = evidence
-        self._cause_id = cause.circumstance if cause else None
+        self._circumstance = cause.circumstance if cause else None
         self._end_ns = whole(anomaly.details.get("time")) or anomaly_time_ns(anomaly, evidence) or evidence.end_ns
         self._operations = evidence.operations_at(anomaly.operations)
         self._miss: Miss | None = None
         """The write or delete that a read failed to see, with that read."""
         self._lost_write: Operation | None = None
-        """The missed write, if it was lost rather than late."""
+        """The write that was lost rather than late, if any. `_miss` may be about a delete of its key instead."""
         if anomaly.kind != STALLED:  # the operations of a stall only show that work was waiting
             miss = find_miss(anomaly.kind, self._operations, evidence)
             if miss and (miss.is_lost or anomaly.kind in _LOSSES):
@@ -111,7 +107,7 @@ class _FaultAttribution:
         if self._lost_write is None:
             return _faults_during(0, self._end_ns, evidence)
         around_write = _faults_around(self._lost_write, evidence)
-        if around_write and self._cause_id in _FAILOVERS:  # the read that proves the loss may come much later
+        if around_write and self._circumstance in _FAILOVERS:  # the read that proves the loss may come much later
             return around_write
         return _faults_during(self._lost_write.invoke.time - NEAR_NS, self._end_ns, evidence)
 
@@ -128,15 +124,15 @@ class _FaultAttribution:
         return outages[-1] if outages else None
 
     def _since_last_correct(self, faults: Sequence[Fault]) -> list[Fault]:
-        """Keeps the faults since the missed write, the node's last start, just before a crash, or a key's first use."""
+        """Keeps the faults since the system was last seen to be correct, which depends on the sort of anomaly."""
         evidence, details = self._evidence, self._anomaly.details
         if self._miss is not None:
             _, first_missed = disappearance(self._miss, evidence)
             since_write = evidence.during(self._miss.write.invoke.time, first_missed.done_ns, faults)
-            if self._cause_id == LOST_IN_POWER_LOSS:
+            if self._circumstance == LOST_IN_POWER_LOSS:
                 return [fault for fault in since_write if Effect.LOSES_UNSYNCED_DATA in fault.effects]
             return since_write
-        if self._cause_id == CANNOT_RESTART:
+        if self._circumstance == CANNOT_RESTART:
             return _since_last_start(details.get("node"), faults)
         crashed_ns = whole(details.get("time"))
         if self._anomaly.kind == NODE_FAILED and crashed_ns:
@@ -158,9 +154,9 @@ class _FaultAttribution:
         return next((fault_id for fault_id in preferred if fault_id in ids), ids[-1])
 
     def _followed_failover(self, first_fault: Fault) -> bool:
-        if self._cause_id in _FAILOVERS:
+        if self._circumstance in _FAILOVERS:
             return True
-        if self._cause_id == LOST_IN_POWER_LOSS:
+        if self._circumstance == LOST_IN_POWER_LOSS:
             return False  # the power failure is to blame, and not the election after it
         elections_ns = [election.begin for group in self._evidence.groups.values() for election in group.elections]
         if self._lost_write is None:

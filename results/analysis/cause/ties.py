@@ -216,7 +216,6 @@ TIES: Final = (
     Tie(_Finder.faults_on_suspect, is_weak=True),
     Tie(_Finder.faults_on_replica, is_weak=True),
 )
-"""From the strongest to the weakest."""
 
 
 class _TiedEvent(NamedTuple):
@@ -277,8 +276,9 @@ def _describe_cited(fault: Fault, tied: Sequence[_TiedEvent], finder: _Finder) -
 def _with_second_sentence(cause: Cause, tied: Sequence[_TiedEvent], *, says_little: bool) -> Cause:
     """Inserts into a cause's text an event that is always stated or, if the cause says little, the best event."""
     for tie, event in tied:
-        # Any claim about a leader makes a further one redundant.
-        is_stated = any(claim.time == event.time or claim.fact == event.fact == "leader" for claim in cause.claims)
+        if event.fact == "leader" and any(claim.fact == "leader" for claim in cause.claims):
+            continue  # any claim about a leader makes a further one redundant
+        is_stated = any(claim.time == event.time for claim in cause.claims)
         is_wanted = tie.is_always_stated or (says_little and not tie.is_weak)
         if is_wanted and not is_stated:
             first_sentence = cause.sentences[0]

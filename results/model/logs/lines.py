@@ -46,7 +46,7 @@ _ELAPSED: Final = re.compile(r"(?P<seconds>\d{1,9})\.(?P<fraction>\d{6})(?= )")
 
 class Timestamp(NamedTuple):
     time: int
-    """Nanoseconds since the epoch. A time without a zone is read as UTC."""
+    """Nanoseconds since the run began. Only `find_timestamp` counts from the epoch, in UTC unless a zone is named."""
     resolution: int
     """The nanoseconds that its last digit stands for."""
     end: int
