@@ -5,7 +5,7 @@ from random import Random
 import pytest
 
 from raftstorm.checkers.cluster.progress import NS, Backlog, ReplicaLag
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 
 KEYS = ("set0", "set1")
 
@@ -102,4 +102,76 @@ def test_a_replica_that_answers_but_stays_behind(follower, second_role, fault, s
                 lag.observe(event)
         lag.observe_poll("n1", second * NS, "leader", second * 10)
         lag.observe_poll("n2", second * NS, second_role, follower(second))
+    assert [*lag.stalls] == stalls
+
+
+def nemesis(second, f, type=EventType.OK, **fields):
+    return Event(**{"index": 0, "time": second * NS, "process": NEMESIS, "type": type, "f": f, "value": {}, **fields})
+
+
+def backlog_after(events):
+    backlog = Backlog(min_pause_s=1)
+    for event in events:
+        backlog.observe(event)
+    return backlog
+
+
+BEGUN = events_of([("begin", "f1", None)])
+
+
+@pytest.mark.parametrize(
+    ("events", "quiet_since_s"),
+    [
+        (BEGUN, None),
+        ([*BEGUN, nemesis(5, "note")], None),
+        ([*BEGUN, nemesis(5, "heal")], 5),
+        ([*BEGUN, nemesis(5, "heal", EventType.FAIL)], None),
+        ([nemesis(5, "heal")], 0),
+        ([BEGUN[0], nemesis(2, "kill", EventType.FAIL, fault="f1", value={"action": "begin"})], 2),
+        ([nemesis(5, FINAL_RESTART, EventType.INVOKE)], None),
+        ([nemesis(5, FINAL_RESTART, EventType.INVOKE), nemesis(7, FINAL_RESTART)], 7),
+    ],
+)
+def test_since_when_no_fault_is_active(events, quiet_since_s):
+    assert backlog_after(events).quiet.since_ns == (None if quiet_since_s is None else quiet_since_s * NS)
+
+
+@pytest.mark.parametrize(
+    ("later", "accepted_s"),
+    [
+        ([], [2]),
+        ([("add", "s", 1)], [2]),  # a retry does not restart the clock
+        ([("remove", "s", 1)], []),
+        ([("remove", "s", 1), ("add", "s", 1)], []),
+        ([("read", "s", [1]), ("add", "s", 1)], []),
+    ],
+)
+def test_which_requests_are_waiting(later, accepted_s):
+    backlog = backlog_after(events_of([("read", "s", []), ("add", "s", 1), *later]))
+    assert backlog.waiting().get("s", []) == [second * NS for second in accepted_s]
+
+
+def test_an_overtaken_request_is_not_stalled_and_has_no_latency():
+    backlog = backlog_after(events_of([("add", "s", 1), ("add", "s", 2), *[("read", "s", [2])] * 9]))
+    assert (backlog.pause().length_s, backlog.has_stalled(5)) == (8, False)
+    assert backlog.latencies_ns == [(2 * NS, 3 * NS)]
+
+
+@pytest.mark.parametrize(
+    ("leaders", "leader_stops_s", "event", "stalls"),
+    [
+        (["n1"], 99, nemesis(15, "note"), ["n2"]),
+        (["n1"], 5, nemesis(15, "note"), []),
+        (["n1", "n3"], 99, nemesis(15, "note"), []),
+        (["n1"], 99, nemesis(0, "membership", fault="f1", effects=["changes-membership"]), []),
+    ],
+    ids=["a note is no fault", "an idle cluster", "two leaders", "the replica may have been removed"],
+)
+def test_when_a_replica_is_compared_with_its_leader(leaders, leader_stops_s, event, stalls):
+    lag = ReplicaLag(limit_s=20)
+    lag.observe(event)
+    for second in range(30):
+        for leader in leaders:
+            lag.observe_poll(leader, second * NS, "leader", min(second, leader_stops_s) * 10)
+        lag.observe_poll("n2", second * NS, "follower", min(second, 5) * 10)
     assert [*lag.stalls] == stalls
