@@ -65,7 +65,7 @@ class Rank(NamedTuple):
 
 
 class Stack:
-    """The services of a compose file, and what each of them needs."""
+    """Answers three questions about a compose file: `is_application`, `outsiders` and `client_service`."""
 
     def __init__(self, services: Mapping[str, Service]) -> None:
         self._services = services
@@ -107,19 +107,17 @@ class Stack:
         return bool(runs_store_client) and not is_needed
 
     def _find_tools(self) -> dict[str, str]:
-        """Returns the tools, each with its description.
-
-        An image's vendor is its namespace. acme/admin-ui beside acme/api is no tool if it uses a store."""
-        tools = {name for name, service in self._services.items() if is_tool_image(service)}
-        own_vendors = {vendor(each) for name, each in self._services.items() if name not in tools | self.stores}
-        own_vendors.discard("")  # official images have no vendor
+        """Returns the tools, each with its description. The vendor of the image acme/api is "acme"."""
+        with_tool_image = {name for name, service in self._services.items() if is_tool_image(service)}
+        others = self._services.keys() - with_tool_image - self.stores
+        application_vendors = {vendor(self._services[name]) for name in others} - {""}  # official images have none
         descriptions = {}
-        for name in tools:
+        for name in with_tool_image:
             service = self._services[name]
             is_celery_dashboard = "flower" in arguments(service)  # it runs from the application's own image
-            if vendor(service) not in own_vendors or is_celery_dashboard:
+            if vendor(service) not in application_vendors or is_celery_dashboard:
                 descriptions[name] = "a tool"
-            elif not self._uses_store(name):
+            elif not self._uses_store(name):  # with a store, acme/admin-ui beside acme/api is part of the application
                 descriptions[name] = "a tool (guess)"
         return descriptions
 
@@ -145,6 +143,15 @@ class Stack:
     def _keeps_running(self, name: str) -> bool:
         return self._has_port(name) or self._services[name].restart_policy.on_success
 
+    def _programs_needing(self, name: str) -> list[str]:
+        return [other for other in self._programs if name in self._needs[other]]
+
+    def _is_connected(self, name: str) -> bool:
+        return bool(self._needs[name] or self._programs_needing(name))
+
+    def _may_be_called(self, name: str) -> bool:
+        return self._has_port(name) or bool(self._programs_needing(name))
+
     def is_application(self) -> bool:
         """Returns True for an application's file, and False for a cluster's, even one with a viewer or a client."""
         # Proxies, and services that share another's network, occur in both kinds of file.
@@ -161,13 +168,12 @@ class Stack:
         return is_built and not any(self._shares_image(name, programs) for name in programs)
 
     def _are_central(self, programs: Sequence[str]) -> bool:
-        """Returns True if the programs seem to be the point of the file, and not an extra beside its stores.
-
-        They are if one needs a service, is needed or is built, or else if programs publish ports and stores do not."""
-        if any(self._needs[name] or self._programs_needing(name) or self._services[name].build for name in programs):
+        """Returns True if the programs seem to be the point of the file, and not an extra beside its stores."""
+        if any(self._is_connected(name) or self._services[name].build for name in programs):
             return True
-        published = {name for name, service in self._services.items() if service.published}
-        return published.isdisjoint(self.stores) and not published.isdisjoint(programs)
+        publishes_program = any(self._services[name].published for name in programs)
+        publishes_store = any(self._services[name].published for name in self.stores)
+        return publishes_program and not publishes_store
 
     def _store_software(self) -> set[Software]:
         return {recognise(self._services[name]) for name in self.stores if name not in self._jobs}
@@ -221,25 +227,14 @@ class Stack:
         return self._jobs | self._tools | dict.fromkeys(unneeded, UNREFERENCED)
 
     def _is_unneeded(self, name: str, *, can_run: bool) -> bool:
-        """Returns True if a program is an outsider.
-
-        That is assumed more readily of one that cannot run, because otherwise the whole file would be refused."""
-        is_unrelated = not (self._needs[name] or self._programs_needing(name) or self._is_own_code(name))
+        is_unrelated = not self._is_connected(name) and not self._is_own_code(name)
         if can_run:
             return is_unrelated and not self._keeps_running(name)
+        # Less evidence is enough here, because the whole file is refused if a needed program cannot run.
         return is_unrelated or self._is_proxy(name) or not self._may_be_called(name)
 
-    def _may_be_called(self, name: str) -> bool:
-        return self._has_port(name) or bool(self._programs_needing(name))
-
-    def _programs_needing(self, name: str) -> list[str]:
-        return [other for other in self._programs if name in self._needs[other]]
-
-    def may_be_outsider(self, name: str) -> bool:
-        """Returns True if a service could as well be a job or an unknown tool."""
-        return not self._surely_belongs(name)
-
-    def _surely_belongs(self, name: str) -> bool:
+    def surely_belongs(self, name: str) -> bool:
+        """Returns False if a service that was not taken for an outsider could still be a job or an unknown tool."""
         if name in self.stores:  # with another command, a store's image may run a client, or only hold a volume
             runs_default_command = not program(self._services[name])
             return runs_default_command or self._may_be_called(name)
@@ -247,6 +242,18 @@ class Stack:
         if is_called_by_own_code:
             return self._is_own_code(name) or bool(self._needs[name])
         return self._is_own_code(name) and self._keeps_running(name) and self._uses_store(name)
+
+    def _is_web_frontend(self, name: str) -> bool:
+        """Returns True for a service that only serves web pages, which make the browser call another service's API."""
+        if self._uses_store(name) or self._is_proxy(name):
+            return False
+        apis = [self._services[other] for other in self._programs if other != name and self._needs[other]]
+        api_ports = {port for api in apis for port in api.published}
+        if _FRONTEND_NAME.search(" ".join(words(name))):  # a name such as "frontend" is enough if there is an API
+            return bool(api_ports)
+        # Otherwise its settings must name an API's published port on localhost, which is how a browser reaches it.
+        text = " ".join(value for _, value in settings(self._services[name]))
+        return any(int(port) in api_ports for port in re.findall(r"(?:localhost|127\.0\.0\.1):(\d+)", text))
 
     def client_service(self, among: Collection[str]) -> tuple[str, bool] | None:
         """Returns the program that clients call, and whether that is certain, or None if `among` has no program.
@@ -281,15 +288,3 @@ class Stack:
         for each in reached:  # the list grows during the loop
             reached += self._needs[each].difference(reached, self._tools)
         return reached[1:]
-
-    def _is_web_frontend(self, name: str) -> bool:
-        """Returns True for a service that only serves web pages, which make the browser call another service's API."""
-        if self._uses_store(name) or self._is_proxy(name):
-            return False
-        apis = [self._services[other] for other in self._programs if other != name and self._needs[other]]
-        api_ports = {port for api in apis for port in api.published}
-        if _FRONTEND_NAME.search(" ".join(words(name))):  # a name such as "frontend" is enough if there is an API
-            return bool(api_ports)
-        # Otherwise its settings must name an API's published port on localhost, which is how a browser reaches it.
-        text = " ".join(value for _, value in settings(self._services[name]))
-        return any(int(port) in api_ports for port in re.findall(r"(?:localhost|127\.0\.0\.1):(\d+)", text))

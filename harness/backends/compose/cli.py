@@ -204,9 +204,9 @@ def _is_enabled(service: Mapping[str, Any], variables: Mapping[str, str]) -> boo
 
 
 def _attach_base_builds(services: Mapping[str, Any]) -> None:
-    """Stores in each `build` section a copy of its base builds: those it names as the context `service:NAME`.
+    """If the build of `app` has the context `service:base`, copies the `build` section of `base` into that of `app`.
 
-    A base service often never starts, so it is dropped before building. `with_base_builds` then restores it."""
+    `base` often never starts, and is then dropped from the project. `with_base_builds` restores it from the copy."""
     builds = {name: each["build"] for name, each in services.items() if isinstance(each.get("build"), dict)}
     originals = {name: dict(section) for name, section in builds.items()}
     for name, section in builds.items():

@@ -31,7 +31,7 @@ from raftstorm.harness.backends.compose.roles import find_jobs, may_be_job
 from raftstorm.harness.backends.compose.server_process import ContainerServer
 from raftstorm.harness.backends.compose.sidecars import ProcessesWithSidecars
 from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
-from raftstorm.harness.backends.compose.topology import doubtful_nodes, infer_topology
+from raftstorm.harness.backends.compose.topology import infer_topology, possible_jobs
 from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, MARK_SEEDED, SYNC_DISK, Volumes
 from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, image_record
 from raftstorm.harness.backends.docker.published_ports import wait_published
@@ -184,20 +184,6 @@ class ComposeCluster(DockerCluster):
                 log.warning("%s", warning)
                 self._notify(f"warning: {warning}")
 
-    async def _block_outbound(self, name: str) -> None:
-        """Blocks a service's outbound connections. A supporting service first gets a holder for the rules."""
-        image = await in_thread(lambda: self.client.images.get(self._image).attrs)
-        service = replace(self._project.services[name], platform=None, stop_signal=None)
-        holder = ServiceContainer(self.client, self._resource_name(name), service, image)
-        if name not in self._project.nodes:
-            spec = ContainerSpec(
-                ["sleep", "infinity"], environment={}, mounts=[], host_options={"cap_add": ["NET_ADMIN", "NET_RAW"]}
-            )
-            await holder.create(self._connect_to_network(name, spec), self._labels)
-            await holder.start()
-        await outbound.block(holder)
-        self._firewall_holders[name] = holder
-
     async def _up(self) -> None:
         for notice in self._startup_notices():
             self._notify(notice)
@@ -219,69 +205,20 @@ class ComposeCluster(DockerCluster):
         self._routes.update(dict(self._host_port_routes()))
         self._nodes = tuple(await gather_all([self._with_listening_ports(node) for node in nodes.values()]))
 
-    async def _create_containers(self) -> None:
-        """Fills the volumes, and creates the container of each service except the client program."""
-        self._containers = {
-            name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
-            for name, service in self._project.services.items()
-            if name != self._project.client
-        }
-        await gather_all([self._seed_volumes(name) for name in self._project.services])
-        if self._faulty_disks:
-            await gather_all(
-                [run_checked(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes]
+    async def _block_outbound(self, name: str) -> None:
+        """Blocks a service's outbound connections. A supporting service first gets a holder for the rules."""
+        image = await in_thread(lambda: self.client.images.get(self._image).attrs)
+        service = replace(self._project.services[name], platform=None, stop_signal=None)
+        holder = ServiceContainer(self.client, self._resource_name(name), service, image)
+        if name not in self._project.nodes:
+            spec = ContainerSpec(
+                ["sleep", "infinity"], environment={}, mounts=[], host_options={"cap_add": ["NET_ADMIN", "NET_RAW"]}
             )
-        await gather_all([self._create(name) for name in self._containers])
-
-    async def _start_services(self, nodes: Mapping[str, Node]) -> None:
-        """Starts the services, and meanwhile checks the topology: a wrong guess may be why a node is never ready."""
-        timeout_s = max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
-        startup = Startup(
-            self._containers,
-            nodes,
-            timeout_s,
-            self._on_start,
-            jobs=self._job_timeouts_s(timeout_s),
-            doubtful=self._nodes_that_may_be_jobs(),
-            notify=self._notify,
-        )
-        try:
-            async with asyncio.TaskGroup() as tasks:
-                tasks.create_task(startup.run())
-                if self._probe is not None:
-                    tasks.create_task(self._observer(nodes, self._probe).check(startup))
-        except ExceptionGroup as errors:
-            raise errors.exceptions[0] from None
-        _LONG_RUNNING[str(self._project.path)].update(startup.still_running)
-
-    def _job_timeouts_s(self, startup_timeout_s: float) -> dict[str, float]:
-        """Returns how long to wait for each supporting service that is expected to exit."""
-        project = self._project
-        undecided = [name for name in project.supporting if name not in _LONG_RUNNING[str(project.path)]]
-        possible_jobs = [name for name in undecided if may_be_job(name, project.services, project.nodes)]
-        certain_jobs = [name for name in project.supporting if name in find_jobs(project.services)]
-        return dict.fromkeys(possible_jobs, LONG_TIMEOUT_S) | dict.fromkeys(certain_jobs, startup_timeout_s)
-
-    def _nodes_that_may_be_jobs(self) -> set[str]:
-        doubtful = doubtful_nodes(self._project, self._topology) if self._probe else set()
-        return {name for name in doubtful if not self._project.services[name].restart_policy.on_success}
-
-    def _observer(self, nodes: Mapping[str, Node], probe: ClientProbe) -> Observer:
-        # The observer reads the addresses of supporting services, and a firewalled one has that of its holder.
-        containers = self._containers | {
-            name: self._firewall_holders[name] for name in self._firewalled if name not in nodes
-        }
-        return Observer(self._project, self._topology, containers, nodes, self._port_plan.candidates, probe)
-
-    async def _with_listening_ports(self, node: Node) -> Node:
-        """Records the ports that a restart must wait for, if the node's role serves no clients."""
-        if node.name not in self._topology.supporting_nodes:
-            return node
-        in_file = find_ports(self._project, node.name)
-        sockets = await read_sockets(node)
-        expected = {*in_file.listed, *in_file.configured, *in_file.internal, in_file.default}
-        ports = sorted((sockets.listening | sockets.loopback) & expected)
-        return replace(node, layout=replace(node.layout, supporting_ports=tuple(ports)))
+            self._join_network(name, spec)
+            await holder.create(spec, self._labels)
+            await holder.start()
+        await outbound.block(holder)
+        self._firewall_holders[name] = holder
 
     async def _prepare_launcher(self) -> None:
         """Prepares the launcher that skews the services' clocks (server_process.py), or disables clock skew."""
@@ -300,6 +237,126 @@ class ComposeCluster(DockerCluster):
     def _can_skew_clocks(self) -> bool:
         return all(node.layout.clock_skew for node in self.nodes)
 
+    async def _create_containers(self) -> None:
+        """Fills the volumes, and creates the container of each service except the client program."""
+        self._containers = {
+            name: ServiceContainer(self.client, self._resource_name(f"{name}.service"), service, self._images[name])
+            for name, service in self._project.services.items()
+            if name != self._project.client
+        }
+        await gather_all([self._seed_volumes(name) for name in self._project.services])
+        if self._faulty_disks:
+            await gather_all(
+                [run_checked(node, "copy volumes to the faulty disk", COPY_TO_DISK) for node in self.nodes]
+            )
+        await gather_all([self._create(name) for name in self._containers])
+
+    async def _seed_volumes(self, name: str) -> None:
+        """Prepopulates a service's volumes, if they need initial content, through a container that is never started."""
+        if self._volumes.needs_seeding(name) or (self._faulty_disks and name in self._project.nodes):
+            service, image = self._project.services[name], self._images[name]
+            seed = ServiceContainer(self.client, self._resource_name(f"{name}.seed"), service, image)
+            mounts = self._volumes.seed_mounts(name)
+            spec = ContainerSpec(argv=["unused"], environment={}, mounts=mounts, host_options={"network_mode": "none"})
+            await seed.create(spec, self._labels)
+            await seed.call("copy files to", partial(self._volumes.copy_directories, self.client, name, seed.name))
+
+    async def _create(self, name: str) -> None:
+        container = self._containers[name]
+        await container.create(self._service_spec(name), self._labels)
+        await container.call("copy files to", partial(self._volumes.copy_files, self.client, name, container.name))
+        for node in self.nodes:
+            if self._faulty_disks and node.name == name:
+                await run_checked(node, "sync the faulty disk", MARK_SEEDED)
+
+    def _service_spec(self, name: str) -> ContainerSpec:
+        """Assembles the entrypoint, environment, mounts and namespaces of a service's container."""
+        service = self._containers[name].service
+        spec = container_spec(service, self._containers[name].image, self._volumes.mounts(name))
+        if name in self._project.nodes:
+            self._join_holder(name, spec)
+            return spec
+        if service.restart_policy.on_failure:  # not "always", which would revive a leftover whenever the engine starts
+            spec.host_options["restart_policy"] = {"Name": "on-failure"}
+        if service.offline:
+            spec.host_options["network_mode"] = "none"
+        elif service.network_of or name in self._firewalled:
+            spec.host_options["network_mode"] = f"container:{self._network_container(service.network_of or name)}"
+        else:
+            self._join_network(name, spec)
+        return spec
+
+    def _join_holder(self, name: str, spec: ContainerSpec) -> None:
+        holder = f"container:{self._resource_name(name)}"
+        spec.host_options |= {"network_mode": holder, "pid_mode": holder, "init": False}
+        spec.environment |= output_environment(IMAGE)
+        spec.mounts.append(self._assertions_volume(name))
+        if self._can_skew_clocks:
+            spec.argv = list(server_process.PLACEHOLDER_COMMAND)
+            spec.mounts.append(self._clock_volume(name))
+
+    def _join_network(self, name: str, spec: ContainerSpec) -> None:
+        """Adds the address, names and ports of a supporting service to `spec`."""
+        service, ports = self._project.services[name], self._port_plan.published(name)
+        spec.host_options |= {
+            **service.network_options,
+            "sysctls": {**spec.host_options.get("sysctls", {}), **service.network_options.get("sysctls", {})},
+            "network_mode": self._network,
+            "port_bindings": dict.fromkeys(ports, (self._host, None)),
+        }
+        endpoints = {"EndpointsConfig": {self._network: self._endpoint(name, self._aliases(name))}}
+        spec.create_options |= {"hostname": service.hostname, "ports": ports, "networking_config": endpoints}
+
+    def _network_container(self, name: str) -> str:
+        """Returns the name of the container that has a service's address and ports."""
+        has_holder = name in self._project.nodes or name in self._firewalled
+        return self._resource_name(name) if has_holder else self._containers[name].name
+
+    async def _start_services(self, nodes: Mapping[str, Node]) -> None:
+        """Starts the services, and meanwhile checks the topology: a wrong guess may be why a node is never ready."""
+        timeout_s = max(READY_TIMEOUT_S, self._traits.startup_timeout_s)
+        startup = Startup(
+            self._containers,
+            nodes,
+            timeout_s,
+            self._on_start,
+            jobs=self._job_timeouts_s(timeout_s),
+            doubtful=possible_jobs(self._project, self._topology) if self._probe else (),
+            notify=self._notify,
+        )
+        try:
+            async with asyncio.TaskGroup() as tasks:
+                tasks.create_task(startup.run())
+                if self._probe is not None:
+                    tasks.create_task(self._observer(nodes, self._probe).check(startup))
+        except ExceptionGroup as errors:
+            raise errors.exceptions[0] from None
+        _LONG_RUNNING[str(self._project.path)].update(startup.still_running)
+
+    def _job_timeouts_s(self, startup_timeout_s: float) -> dict[str, float]:
+        """Returns how long to wait for each supporting service that is expected to exit."""
+        project = self._project
+        undecided = [name for name in project.supporting if name not in _LONG_RUNNING[str(project.path)]]
+        suspected_jobs = [name for name in undecided if may_be_job(name, project.services, project.nodes)]
+        certain_jobs = [name for name in project.supporting if name in find_jobs(project.services)]
+        return dict.fromkeys(suspected_jobs, LONG_TIMEOUT_S) | dict.fromkeys(certain_jobs, startup_timeout_s)
+
+    def _observer(self, nodes: Mapping[str, Node], probe: ClientProbe) -> Observer:
+        # The observer reads the addresses of supporting services, and a firewalled one has that of its holder.
+        holders = {name: self._firewall_holders[name] for name in self._firewalled if name not in nodes}
+        containers = self._containers | holders
+        return Observer(self._project, self._topology, containers, nodes, self._port_plan.candidates, probe)
+
+    async def _with_listening_ports(self, node: Node) -> Node:
+        """Records the ports that a restart must wait for, if the node's role serves no clients."""
+        if node.name not in self._topology.supporting_nodes:  # unlike supporting services, these get faults
+            return node
+        in_file = find_ports(self._project, node.name)
+        sockets = await read_sockets(node)
+        expected = {*in_file.listed, *in_file.configured, *in_file.internal, in_file.default}
+        ports = sorted((sockets.listening | sockets.loopback) & expected)
+        return replace(node, layout=replace(node.layout, supporting_ports=tuple(ports)))
+
     def _clock_volume(self, name: str) -> Mount:
         return server_process.shared_volume(self._resource_name(f"{name}-clock"), self._labels)
 
@@ -307,14 +364,9 @@ class ComposeCluster(DockerCluster):
         return Mount(IMAGE.assertions, self._resource_name(f"{name}-assertions"), labels=self._labels, no_copy=True)
 
     def _server(self, node: Node) -> ContainerServer:
-        container = self._containers[node.name]
-        return ContainerServer(
-            container,
-            self._can_skew_clocks,
-            self._upgrade,
-            partial(self._recreate, node.name),
-            partial(self._remove_data, node.name),
-        )
+        recreate = partial(self._recreate, node.name)
+        remove_data = partial(self._remove_data, node.name)
+        return ContainerServer(self._containers[node.name], self._can_skew_clocks, self._upgrade, recreate, remove_data)
 
     def _startup_notices(self) -> Iterator[str]:
         project = self._project
@@ -387,65 +439,6 @@ class ComposeCluster(DockerCluster):
         """Returns True for an application's service, whose volumes may be for rare uploads or for code."""
         project = self._project
         return bool(project.dependencies(name)) and not project.is_store(name) and not self._traits.data_directory
-
-    def _service_spec(self, name: str) -> ContainerSpec:
-        """Assembles the entrypoint, environment, mounts and namespaces of a service's container."""
-        service = self._containers[name].service
-        spec = container_spec(service, self._containers[name].image, self._volumes.mounts(name))
-        if name in self._project.nodes:
-            holder = f"container:{self._resource_name(name)}"
-            spec.host_options |= {"network_mode": holder, "pid_mode": holder, "init": False}
-            spec.environment |= output_environment(IMAGE)
-            spec.mounts.append(self._assertions_volume(name))
-            if self._can_skew_clocks:
-                spec.argv = list(server_process.PLACEHOLDER_COMMAND)
-                spec.mounts.append(self._clock_volume(name))
-            return spec
-        if service.restart_policy.on_failure:  # not "always", which would revive a leftover whenever the engine starts
-            spec.host_options["restart_policy"] = {"Name": "on-failure"}
-        if service.offline:
-            spec.host_options["network_mode"] = "none"
-            return spec
-        if service.network_of or name in self._firewalled:
-            spec.host_options["network_mode"] = f"container:{self._network_container(service.network_of or name)}"
-            return spec
-        return self._connect_to_network(name, spec)
-
-    def _network_container(self, name: str) -> str:
-        """Returns the name of the container that has a service's address and ports."""
-        has_holder = name in self._project.nodes or name in self._firewalled
-        return self._resource_name(name) if has_holder else self._containers[name].name
-
-    def _connect_to_network(self, name: str, spec: ContainerSpec) -> ContainerSpec:
-        """Adds the address, names and ports of a supporting service to `spec`, and returns it."""
-        service, ports = self._project.services[name], self._port_plan.published(name)
-        spec.host_options |= {
-            **service.network_options,
-            "sysctls": {**spec.host_options.get("sysctls", {}), **service.network_options.get("sysctls", {})},
-            "network_mode": self._network,
-            "port_bindings": dict.fromkeys(ports, (self._host, None)),
-        }
-        endpoints = {"EndpointsConfig": {self._network: self._endpoint(name, self._aliases(name))}}
-        spec.create_options |= {"hostname": service.hostname, "ports": ports, "networking_config": endpoints}
-        return spec
-
-    async def _seed_volumes(self, name: str) -> None:
-        """Prepopulates a service's volumes, if they need initial content, through a container that is never started."""
-        if self._volumes.needs_seeding(name) or (self._faulty_disks and name in self._project.nodes):
-            service, image = self._project.services[name], self._images[name]
-            seed = ServiceContainer(self.client, self._resource_name(f"{name}.seed"), service, image)
-            mounts = self._volumes.seed_mounts(name)
-            spec = ContainerSpec(argv=["unused"], environment={}, mounts=mounts, host_options={"network_mode": "none"})
-            await seed.create(spec, self._labels)
-            await seed.call("copy files to", partial(self._volumes.copy_directories, self.client, name, seed.name))
-
-    async def _create(self, name: str) -> None:
-        container = self._containers[name]
-        await container.create(self._service_spec(name), self._labels)
-        await container.call("copy files to", partial(self._volumes.copy_files, self.client, name, container.name))
-        for node in self.nodes:
-            if self._faulty_disks and node.name == name:
-                await run_checked(node, "sync the faulty disk", MARK_SEEDED)
 
     async def _create_client(self, group: str) -> ServiceContainer:
         """Creates a container of the client program, for one group of clients or for all."""

@@ -8,15 +8,8 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.harness.backends.compose.application import Stack
-from raftstorm.harness.backends.compose.roles import (
-    group_services,
-)
-from raftstorm.harness.backends.compose.service_definition import (
-    Config,
-    Service,
-    outline_service,
-    parse_service,
-)
+from raftstorm.harness.backends.compose.roles import group_services
+from raftstorm.harness.backends.compose.service_definition import Config, Service, outline_service, parse_service
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 
@@ -29,13 +22,13 @@ class ComposeFile:
 
     path: str
     services: Mapping[str, Service]
-    """One entry per container, so that container replica is a service of its own."""
+    """One entry per container, so that each replica is a service of its own."""
     problems: Mapping[str, str]
     """Why some containers cannot run. For those, `services` has only enough to tell whether a node needs them."""
     replicas: Mapping[str, list[str]]
-    """For container service as the file names it, the names of its containers."""
+    """For each service as the file names it, the names of its containers."""
     roles: Mapping[str, list[str]]
-    """The containers of container inferred role."""
+    """The containers of each inferred role."""
     is_application: bool
 
     def members(self, name: str) -> list[str]:

@@ -23,7 +23,7 @@ from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
 from raftstorm.harness.backends.compose.software import repository
 from raftstorm.harness.backends.compose.startup import Startup
-from raftstorm.harness.backends.compose.topology import doubtful_nodes
+from raftstorm.harness.backends.compose.topology import doubtful_nodes, possible_jobs
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import WrongGuess
 from raftstorm.harness.plugins.backend import ClientProbe, ProbeResult
@@ -33,9 +33,9 @@ from raftstorm.harness.shell.sockets import Sockets, read_sockets
 
 POLL_INTERVAL_S: Final = 0.25
 TIMEOUT_S: Final = 5.0
-"""How long a guess may fail before other ports are tried, and again once the client works somewhere else."""
+"""How long to wait for a failing port if the likely reason is a wrong guess."""
 LONG_TIMEOUT_S: Final = 20.0
-"""Replaces TIMEOUT_S where a slow start is a more likely reason for the failure than a wrong guess."""
+"""How long to wait for it if the likely reason is a slow start."""
 
 
 @dataclass
@@ -47,7 +47,7 @@ class Observer:
     containers: Mapping[str, ServiceContainer]
     nodes: Mapping[str, Node]
     candidates: Mapping[str, Sequence[int]]
-    """The published ports on which each node might serve clients, best first."""
+    """The published ports on which each node might serve clients, best first. Empty if the user has chosen."""
     probe: ClientProbe
 
     def __post_init__(self) -> None:
@@ -56,7 +56,7 @@ class Observer:
         self._is_guess_weak = any(node.connection_guessed for node in self.topology)
         """True if the file leaves it uncertain which nodes or ports clients connect to."""
         self._doubtful = doubtful_nodes(self.project, self.topology)
-        """The nodes that may turn out to be jobs or tools."""
+        self._possible_jobs = possible_jobs(self.project, self.topology)
         self._groups: dict[tuple[str, str], list[str]] = {}
         """The nodes of each group. It is enough that the client works on one, because followers may reject it."""
         for node in self.topology:
@@ -64,33 +64,20 @@ class Observer:
         self._sockets = dict.fromkeys(self.nodes, Sockets())
         self._results: dict[tuple[str, int], ProbeResult] = {}
         """The latest result of probing each node and port."""
-        self._exit_codes: dict[str, int | None] = {}
-        """Each node's exit code. It is None while the node runs, and for a node that cannot be a job."""
+        self._exit_codes: dict[str, int] = {}
+        """The codes of the possible jobs that have exited."""
 
     async def check(self, startup: Startup) -> None:
-        """Returns if the guesses hold, or if the client works nowhere. Otherwise raises WrongGuess."""
+        """Raises WrongGuess if the stack must start again."""
         if not self._has_open_questions():
             return
         await startup.wait_started()
         await self._watch(startup)
-        outsiders = dict.fromkeys(self._finished_jobs(), "a job, which exited with code 0")
-        guess_without_jobs = {name: port for name, port in self._guessed_ports.items() if name not in outsiders}
-        if not self._working_ports():  # then only the exits of jobs prove anything
-            if outsiders:
-                raise self._correction(guess_without_jobs, outsiders, missed_nodes=[])
-            return
-
-        ports = self._choose_ports() or guess_without_jobs
-        if self.project.application is None:  # an application's services may talk only under load
-            outsiders = await self._find_outsiders(ports) | outsiders
-        missed_nodes = await self._find_missed_nodes()
-        # A server may log a probe of the wrong port as an error. After a new start, that cannot count against it.
-        tried_other_ports = any(port != self._guessed_ports.get(name) for name, port in self._results)
-        if outsiders or missed_nodes or ports != self._guessed_ports or tried_other_ports:
-            raise self._correction(ports, outsiders, missed_nodes)
-
-    def _may_be_job(self, name: str) -> bool:
-        return name in self._doubtful and not self.project.services[name].restart_policy.on_success
+        jobs = dict.fromkeys(self._finished_jobs(), "a job, which exited with code 0")
+        if self._working_ports():
+            await self._compare_with_guess(jobs)
+        elif jobs:  # if the client works nowhere, only the exits of jobs prove anything
+            raise self._correction(self._guess_without(jobs), jobs, missed_nodes=[])
 
     def _has_open_questions(self) -> bool:
         if self._doubtful or self.project.guessed:
@@ -99,10 +86,30 @@ class Observer:
         serving_groups = [names for names in self._groups.values() if names[0] in self._guessed_ports]
         return has_other_ports or (bool(self.candidates) and len(serving_groups) > 1)
 
-    def _finished_jobs(self) -> list[str]:
-        """Returns the doubtful nodes whose whole group has exited with code 0."""
-        finished = [names for names in self._groups.values() if all(self._exit_codes[name] == 0 for name in names)]
-        return [name for names in finished for name in names if name in self._doubtful]
+    def _ranked_ports(self, name: str) -> list[int]:
+        guessed = [self._guessed_ports[name]] if name in self._guessed_ports else []
+        return [*guessed, *self.candidates.get(name, ())]
+
+    def _working_ports(self) -> dict[str, int]:
+        """Returns the best port on which the client works, for each node that has one."""
+        working: dict[str, int] = {}
+        for name in self.nodes:
+            for port in self._ranked_ports(name):
+                if self._results.get((name, port)) is ProbeResult.WORKS:
+                    working.setdefault(name, port)
+        return working
+
+    def _results_of_guess(self, names: Iterable[str]) -> list[ProbeResult | None]:
+        return [self._results.get((name, self._guessed_ports[name])) for name in names if name in self._guessed_ports]
+
+    def _is_failing(self, group: Sequence[str]) -> bool:
+        """Returns True for a running group that should serve clients, but does not on the guessed ports."""
+        results = self._results_of_guess(group)
+        if not results or ProbeResult.WORKS in results:
+            return False
+        if ProbeResult.REJECTS in results and ProbeResult.WORKS in self._results_of_guess(self.nodes):
+            return False  # these are followers, and the leader is in another group
+        return any(name not in self._exit_codes for name in group)
 
     async def _watch(self, startup: Startup) -> None:
         """Probes until the guess works, the client has worked elsewhere for a while, or nothing will work."""
@@ -142,14 +149,25 @@ class Observer:
         has_finished_job = 0 in self._exit_codes.values()
         return startup.done or has_finished_job or bool(await self._find_missed_nodes())
 
-    def _results_of_guess(self, names: Iterable[str]) -> list[ProbeResult | None]:
-        return [self._results.get((name, self._guessed_ports[name])) for name in names if name in self._guessed_ports]
+    def _seems_misjudged(self, names: Sequence[str]) -> bool:
+        """Returns True if a failing group is more likely to have another port than to be slow to start."""
+        name = next(name for name in names if name in self._guessed_ports)
+        listening, port = self._sockets[name].listening, self._guessed_ports[name]
+        nothing_confirms_port = port not in (*listening, *find_ports(self.project, name).listed)
+        return bool(listening) and (self._is_guess_weak or nothing_confirms_port)
+
+    async def _is_possible_job_busy(self) -> bool:
+        """Returns True while a possible job is at work and listens on no port. It may yet listen, or finish."""
+        running = self._possible_jobs - self._exit_codes.keys()
+        not_listening = [name for name in running if not self._sockets[name].listening]
+        return not all([await self.containers[name].is_idle() for name in not_listening])
 
     async def _inspect(self) -> None:
         sockets = await gather_all([read_sockets(node) for node in self.nodes.values()])
         for name, current in zip(self.nodes, sockets, strict=True):
             self._sockets[name] = current._replace(dialed=current.dialed | self._sockets[name].dialed)
-            self._exit_codes[name] = await self.containers[name].exit_code() if self._may_be_job(name) else None
+        codes = {name: await self.containers[name].exit_code() for name in self._possible_jobs}
+        self._exit_codes = {name: code for name, code in codes.items() if code is not None}
 
     async def _probe_ports(self, *, is_guess_overdue: bool) -> None:
         targets = []
@@ -169,45 +187,29 @@ class Observer:
             elif working_nodes.isdisjoint(group):
                 yield from ((name, [self._guessed_ports[name]]) for name in group if name in self._guessed_ports)
 
-    def _ranked_ports(self, name: str) -> list[int]:
-        guessed = [self._guessed_ports[name]] if name in self._guessed_ports else []
-        return [*guessed, *self.candidates.get(name, ())]
-
     def _with_client_port(self, name: str, port: int) -> Node:
         node = self.nodes[name]
         layout = replace(node.layout, client_port=port, supporting_ports=None)
         return replace(node, port=node.resolve(name, port)[1], layout=layout)
 
-    def _working_ports(self) -> dict[str, int]:
-        """Returns the best port on which the client works, for each node that has one."""
-        working: dict[str, int] = {}
-        for name in self.nodes:
-            for port in self._ranked_ports(name):
-                if self._results.get((name, port)) is ProbeResult.WORKS:
-                    working.setdefault(name, port)
-        return working
+    def _finished_jobs(self) -> Iterator[str]:
+        for group in self._groups.values():
+            if all(self._exit_codes.get(name) == 0 for name in group):
+                yield from group
 
-    def _is_failing(self, group: Sequence[str]) -> bool:
-        """Returns True for a running group that should serve clients, but does not on the guessed ports."""
-        results = self._results_of_guess(group)
-        if not results or ProbeResult.WORKS in results:
-            return False
-        if ProbeResult.REJECTS in results and ProbeResult.WORKS in self._results_of_guess(self.nodes):
-            return False  # these are followers, and the leader is in another group
-        return any(self._exit_codes[name] is None for name in group)
+    async def _compare_with_guess(self, jobs: Mapping[str, str]) -> None:
+        ports = self._choose_ports() or self._guess_without(jobs)
+        # Traffic proves nothing about an application, whose services may talk only under load.
+        outsiders = {} if self.project.application else await self._find_outsiders(ports)
+        outsiders |= jobs
+        missed_nodes = await self._find_missed_nodes()
+        # A server may log a probe of the wrong port as an error. After a new start, that cannot count against it.
+        tried_other_ports = any(port != self._guessed_ports.get(name) for name, port in self._results)
+        if outsiders or missed_nodes or ports != self._guessed_ports or tried_other_ports:
+            raise self._correction(ports, outsiders, missed_nodes)
 
-    def _seems_misjudged(self, names: Sequence[str]) -> bool:
-        """Returns True if a failing group is more likely to have another port than to be slow to start."""
-        name = next(name for name in names if name in self._guessed_ports)
-        listening, port = self._sockets[name].listening, self._guessed_ports[name]
-        nothing_confirms_port = port not in (*listening, *find_ports(self.project, name).listed)
-        return bool(listening) and (self._is_guess_weak or nothing_confirms_port)
-
-    async def _is_possible_job_busy(self) -> bool:
-        """Returns True while a possible job is at work and listens on no port. It may yet listen, or finish."""
-        running = [name for name in self._doubtful if self._may_be_job(name) and self._exit_codes[name] is None]
-        not_listening = [name for name in running if not self._sockets[name].listening]
-        return not all([await self.containers[name].is_idle() for name in not_listening])
+    def _guess_without(self, jobs: Mapping[str, str]) -> dict[str, int]:
+        return {name: port for name, port in self._guessed_ports.items() if name not in jobs}
 
     def _choose_ports(self) -> dict[str, int]:
         """Returns the nodes that clients should connect to, with their ports, or none if there is no choice."""
@@ -219,10 +221,10 @@ class Observer:
             group_ports = [working_ports[name] for name in group if name in working_ports]
             is_guess_confirmed = group[0] in self._guessed_ports and not self._is_failing(group)
             if is_guess_confirmed:
-                unfinished = [name for name in group if self._exit_codes[name] != 0]
+                unfinished = [name for name in group if self._exit_codes.get(name) != 0]
                 ports |= {name: self._guessed_ports[name] for name in unfinished if name in self._guessed_ports}
             elif group_ports and role in self._serving_roles():
-                ports |= {name: working_ports.get(name) or self._port_like(group_ports[0], name) for name in group}
+                ports |= {name: working_ports.get(name) or self._follower_port(group_ports[0], name) for name in group}
         return ports
 
     def _serving_roles(self) -> set[str]:
@@ -234,8 +236,8 @@ class Observer:
         working_roles = [roles[name] for name in self._working_ports()]
         return {max(reversed(working_roles), key=lambda role: sizes[role])}  # the later one wins a tie
 
-    def _port_like(self, port: int, name: str) -> int:
-        """Returns the port that works on another node of the group, unless this node listens only on others."""
+    def _follower_port(self, port: int, name: str) -> int:
+        """Chooses the port of a node on which the client fails, given the `port` that works elsewhere in its group."""
         listening = [each for each in self.candidates[name] if each in self._sockets[name].listening]
         return listening[0] if listening and port not in listening else port
 

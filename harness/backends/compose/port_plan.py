@@ -19,8 +19,9 @@ MAX_CANDIDATE_PORTS: Final = 8
 
 
 class PortPlan:
-    """`declared` are the ports that the system under test names. `can_probe` is True if the run can try the client on
-    several ports while the services start, and so correct a wrong choice. Raises BadInput."""
+    """The ports of all services, given those that the system under test has `declared`. Raises BadInput.
+
+    With `can_probe`, the run tries the client on several ports during start-up, and corrects a wrong choice."""
 
     def __init__(
         self,

@@ -18,18 +18,8 @@ from pathlib import PurePosixPath
 from raftstorm.harness.backends.compose.application import Stack
 from raftstorm.harness.backends.compose.cli import ALL_PROFILES, default_override, resolve
 from raftstorm.harness.backends.compose.compose_file import ComposeFile, parse_file
-from raftstorm.harness.backends.compose.roles import (
-    UNREFERENCED,
-    find_outsiders,
-    needs,
-    settle_outsiders,
-)
-from raftstorm.harness.backends.compose.service_definition import (
-    Config,
-    Service,
-    Volume,
-    parse_service,
-)
+from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, needs, settle_outsiders
+from raftstorm.harness.backends.compose.service_definition import Config, Service, Volume, parse_service
 from raftstorm.harness.backends.compose.software import KNOWN, Tier, identify
 from raftstorm.harness.backends.compose.subnet import Subnet, plan_subnet
 from raftstorm.harness.errors import BadInput
@@ -152,24 +142,24 @@ class Project:
             "limits": "resource limits cannot be verified from outside the service's container",
             "replacements": "the compose file fixes each node's configuration",
         }
-
-        def rule_out(node: str, *capabilities: str) -> dict[str, str]:
+        diskless = self.diskless_nodes(data_directory, image_volumes)
+        for capability, node in self._capabilities_ruled_out_by(diskless).items():
             reason = f"the data directory of {node} is unknown; list it under the service's 'volumes'"
             if image_volumes(node) is None:
                 reason += ", or run once without this fault, so that the image is here and its VOLUME can be read"
-            return reasons | dict.fromkeys(capabilities, reason)
-
-        diskless = self.diskless_nodes(data_directory, image_volumes)
-        if len(diskless) == len(self.nodes):
-            return rule_out(diskless[0], "power", "disks", "upgrades")
-        diskless_with_data = [name for name in diskless if not self.is_stateless(name)]
-        role_sizes = Counter(self.roles.values())
-        for name in diskless_with_data:
-            if role_sizes[self.roles[name]] > 1:  # disk faults can skip a node, but not a replica of the data
-                return rule_out(name, "power", "disks", "upgrades")
-        if diskless_with_data:  # an upgrade creates a new container, which would lose the data
-            return rule_out(diskless_with_data[0], "upgrades")
+            reasons[capability] = reason
         return reasons
+
+    def _capabilities_ruled_out_by(self, diskless: Sequence[str]) -> dict[str, str]:
+        """Maps each capability that the `diskless` nodes rule out to one node that is to blame."""
+        if len(diskless) == len(self.nodes):
+            return dict.fromkeys(("power", "disks", "upgrades"), diskless[0])
+        stateful = [name for name in diskless if not self.is_stateless(name)]
+        role_sizes = Counter(self.roles.values())
+        for name in stateful:
+            if role_sizes[self.roles[name]] > 1:  # disk faults can skip a node, but not a replica of the data
+                return dict.fromkeys(("power", "disks", "upgrades"), name)
+        return {"upgrades": stateful[0]} if stateful else {}  # an upgrade's new container would lack the data
 
 
 def read_project(
@@ -219,7 +209,7 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
     file = parse_file(path, config)
     choice = _NodeChoice(file, selectors, excluded)
     choice.check()
-    running = _without(file.services, choice.left_out())
+    running = _without(file.services, choice.why_left_out)
     _check_order(path, running)
     return Project(
         path,
@@ -229,7 +219,7 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
         roles=choice.roles(),
         selected=choice.selectors,
         excluded=tuple(excluded),
-        others=choice.left_out() | choice.explain_remaining(),
+        others=choice.why_not_nodes(),
         subnet=plan_subnet(path, config, running),
         application=Stack(running) if file.is_application else None,
     )
@@ -238,7 +228,8 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
 class _NodeChoice:
     """Chooses the nodes: the services that `--services` selects, or else all enabled ones except the outsiders.
 
-    An *outsider* is a service that gets no faults by default, such as a job or a tool."""
+    An *outsider*, such as a job or a tool, runs without faults. A service is *left out* if the user has *disabled* it,
+    or if it has a *problem*, such as an unsupported key. A problem is an error only if a node needs the service."""
 
     def __init__(self, file: ComposeFile, selectors: Sequence[Selector], excluded: Sequence[str]) -> None:
         self._file = file
@@ -246,6 +237,8 @@ class _NodeChoice:
         for name in excluded:
             self._why_disabled |= dict.fromkeys(file.members(name), "left out by --services")
         self._enabled = _without(file.services, self._why_disabled)
+        self.why_left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()}
+        self.why_left_out |= self._why_disabled
 
         self.selectors = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
         self._why_outsider = self._find_outsiders()
@@ -290,20 +283,14 @@ class _NodeChoice:
             return f"{problem} If the cluster works without it, add --services=-{name}."
         return problem
 
-    def left_out(self) -> dict[str, str]:
-        """Returns the services that are unsupported or disabled, each with the reason."""
-        why_unsupported = {name: f"left out, because {problem}" for name, problem in self._file.problems.items()}
-        return why_unsupported | self._why_disabled
-
-    def explain_remaining(self) -> dict[str, str]:
-        """Returns the services that are neither in `nodes` nor in `left_out`, each with the reason."""
-        left_out = self.left_out()
-        reasons = {}
-        for name in sorted(set(self._file.services).difference(self.nodes, left_out)):
+    def why_not_nodes(self) -> dict[str, str]:
+        """Returns every service that is not a node, with the reason."""
+        reasons = dict(self.why_left_out)
+        for name in sorted(set(self._file.services).difference(self.nodes, self.why_left_out)):
             network_owner = self._file.services[name].network_of
-            if network_owner in left_out:
+            if network_owner in self.why_left_out:
                 reasons[name] = f"left out with {network_owner}"
-            elif self.selectors and not network_owner:
+            elif self.selectors and not network_owner:  # a service that shares a network could not have been selected
                 reasons[name] = "not in --services"
             else:
                 reasons[name] = self._why_outsider[name]

@@ -188,9 +188,7 @@ class ContainerServer:
             self._started_ns = None
 
     async def _wait_exited(self) -> None:
-        """Waits until the Docker engine reports that the container has exited.
-
-        Before that, the engine silently ignores requests to start it."""
+        """Waits until the engine has noticed the exit. Before that, it silently ignores requests to start."""
         deadline = time.monotonic() + EXIT_TIMEOUT_S
         while await self._container.exit_code() is None:
             if time.monotonic() > deadline:
@@ -199,9 +197,7 @@ class ContainerServer:
 
 
 def shared_volume(name: str, labels: Mapping[str, str]) -> Mount:
-    """Returns the mount for the clock launcher's directory.
-
-    The volume is in memory, so that reading the clock never waits for a disk."""
+    """Mounts the clock launcher's directory in memory, so that reading the clock never waits for a disk."""
     driver = DriverConfig("local", {"type": "tmpfs", "device": "tmpfs", "o": "size=8m,mode=0755"})
     return Mount(IMAGE.clock_directory, name, labels=dict(labels), driver_config=driver, no_copy=True)
 
@@ -215,8 +211,6 @@ def why_unsupported(images: Mapping[str, Image], holder: Image) -> str | None:
 
 
 async def replace_placeholder(node: Node, pid: int, command: Sequence[str]) -> None:
-    """Replaces the container's placeholder process with the real command, under the skewed clock.
-
-    Raises ControlError."""
+    """Makes the placeholder process exec the real command, under the skewed clock. Raises ControlError."""
     adopt = shlex.join(node.layout.clock_command("adopt", str(pid), _PLACEHOLDER, *command))
     await run_checked(node, "start the service", f"{adopt} || {{ kill -KILL {pid}; exit 1; }}")

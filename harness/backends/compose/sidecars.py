@@ -48,18 +48,16 @@ class ProcessesWithSidecars(ShellProcesses):
     async def _change(self, sidecar: str, action: str) -> Details:
         container = self._sidecars[sidecar]
         command, wanted_state = _CHANGES[action]
-        is_healing = wanted_state == "running"
+        is_injecting = wanted_state != "running"
         try:
             state = await _state(container)
-            if is_healing:
-                if state == "running":
-                    self._disturbed.discard(sidecar)
-                if sidecar not in self._disturbed:
-                    return {"state": state}
-            elif state == "running":
+            if is_injecting:
+                if state != "running":
+                    raise FaultError(f"{sidecar}: its container is {state}")
                 self._disturbed.add(sidecar)
-            else:
-                raise FaultError(f"{sidecar}: its container is {state}")
+            elif state == "running" or sidecar not in self._disturbed:  # there is nothing to heal
+                self._disturbed.discard(sidecar)
+                return {"state": state}
             await container.change_state(command)
             return await self._wait_for_state(sidecar, wanted_state)
         except CannotRun as error:

@@ -8,10 +8,7 @@ from ipaddress import IPv4Address, IPv4Network, ip_network
 
 import docker
 
-from raftstorm.harness.backends.compose.service_definition import (
-    Config,
-    Service,
-)
+from raftstorm.harness.backends.compose.service_definition import Config, Service
 from raftstorm.harness.errors import BadInput, CannotRun
 
 

@@ -49,8 +49,14 @@ class _Evidence(IntEnum):
     """How clearly the file says that a node listens on a port."""
 
     NONE = 0
-    IMPLIED = 1
-    LISTED = 2
+    IMPLIED = 1  # by a setting, or as the software's default
+    LISTED = 2  # under `ports` or `expose`
+
+
+def _evidence(ports: Ports, port: int) -> _Evidence:
+    if port in ports.listed:
+        return _Evidence.LISTED
+    return _Evidence.IMPLIED if port in ports.configured or port == ports.default else _Evidence.NONE
 
 
 class _Rank(NamedTuple):
@@ -66,25 +72,24 @@ class _Rank(NamedTuple):
 
 @dataclass(frozen=True)
 class _Layout:
-    """The nodes of a project, with the members of each role and the ports of each node."""
+    """What the file says about each role. `members` is by role, and `ports` by node."""
 
     project: Project
     members: Mapping[str, list[str]]
     ports: Mapping[str, Ports]
 
     def tier(self, role: str) -> Tier:
-        """Returns the tier of a role's software, corrected by how many nodes run it."""
-        members, nodes = self.members[role], [self.project.services[name] for name in self.project.nodes]
-        tier = min(identify(self.project.services[name]).tier for name in members)
-        image = repository(self.project.services[members[0]])
-        is_replicated = len(members) > 1 or len([node for node in nodes if repository(node) == image]) > 1
-        if tier == Tier.UNKNOWN and is_replicated:
-            return Tier.STORE
-        with_same_software = [node for node in nodes if identify(node) == self.software(role)]
-        if tier == Tier.STORE and not is_replicated and len(with_same_software) > 2:
-            return Tier.UNKNOWN  # its image is only named after the cluster's software
+        """Returns how likely a role's software is to serve clients, corrected by how many nodes run it."""
+        members = [self.project.services[name] for name in self.members[role]]
+        nodes = [self.project.services[name] for name in self.project.nodes]
+        tier = min(identify(member).tier for member in members)
         if tier == Tier.BACKING and len(members) == 1:  # a single etcd, for example, only supports another system
             return Tier.INTERNAL
+        is_replicated = len(members) > 1 or sum(repository(node) == repository(members[0]) for node in nodes) > 1
+        if is_replicated:
+            return Tier.STORE if tier == Tier.UNKNOWN else tier
+        if tier == Tier.STORE and sum(identify(node) == self.software(role) for node in nodes) > 2:
+            return Tier.UNKNOWN  # a lone image, such as kafka-producer, that is named after the cluster's software
         return tier
 
     def nodes_of(self, roles: Sequence[str]) -> list[str]:
@@ -111,12 +116,6 @@ class _Layout:
             is_published=any(services[name].published for name in members),
             is_not_needed_by_others=all(needs(other, services).isdisjoint(members) for other in others),
         )
-
-
-def _evidence(ports: Ports, port: int) -> _Evidence:
-    if port in ports.listed:
-        return _Evidence.LISTED
-    return _Evidence.IMPLIED if port in ports.configured or port == ports.default else _Evidence.NONE
 
 
 def _serving_nodes(layout: _Layout, declared: Sequence[int]) -> _Serving:
@@ -218,7 +217,7 @@ def _is_role_certain(layout: _Layout, name: str) -> bool:
 def _may_be_outside_application(project: Project, name: str) -> bool:
     if project.application is None or project.selected:
         return False
-    return project.application.may_be_outsider(name)
+    return not project.application.surely_belongs(name)
 
 
 def _node_port(layout: _Layout, name: str, serves: bool, declared: Sequence[int]) -> _ClientPort:
@@ -245,12 +244,11 @@ def _first_candidate(ports_of_nodes: Sequence[Ports]) -> _ClientPort:
 
 
 def _match_requested_port(requested: Sequence[int], own: Ports, siblings: Sequence[Ports]) -> _ClientPort:
-    for port in requested:
-        if port in own.listed:
-            return _ClientPort(port, is_certain=True)
-    port = requested[0]
-    if port not in own.configured:
-        port = _counterpart(port, own, siblings) or port
+    if listed := [port for port in requested if port in own.listed]:
+        return _ClientPort(listed[0], is_certain=True)
+    if requested[0] in own.configured:
+        return _ClientPort(requested[0], is_certain=True)
+    port = _counterpart(requested[0], own, siblings) or requested[0]
     return _ClientPort(port, is_certain=port in requested)
 
 
@@ -274,6 +272,11 @@ def doubtful_nodes(project: Project, topology: Topology) -> set[str]:
     return set(project.nodes).difference(main) if len(main) > 1 else set(project.nodes)
 
 
+def possible_jobs(project: Project, topology: Topology) -> set[str]:
+    """Returns the doubtful nodes that would stay down after exiting with code 0."""
+    return {name for name in doubtful_nodes(project, topology) if not project.services[name].restart_policy.on_success}
+
+
 def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology) -> list[str]:
     """Returns `--services` entries, one for each node, that select this topology and leave no guess.
 
@@ -288,9 +291,9 @@ def pin_selection(project: Project, declared: DeclaredPorts, topology: Topology)
     for node in topology:
         if "role" in node.guessed:
             entries[node.name] = entries[node.name]._replace(role=node.role)
-    if not suffice(entries):
+    if not suffice(entries):  # also say which nodes serve clients
         entries = {node.name: entries[node.name]._replace(clients=node.clients) for node in topology}
-        if not suffice(entries):
+        if not suffice(entries):  # also say on which ports
             for node in topology:
                 port = node.client_ports[0] if node.clients and node.client_ports else None
                 entries[node.name] = entries[node.name]._replace(port=port)

@@ -61,7 +61,6 @@ from raftstorm.harness.shell.server import run_checked
 from raftstorm.harness.world import World
 
 CONNECTIVITY_TIMEOUT_S: Final = 3.0
-"""The timeout of a connectivity check."""
 _SOCKETS_SCRIPT: Final = Path(sockets.__file__).read_text("utf-8")
 _ARCHIVE: Final = "sent.tar"
 _QUEUE_NUMBERS: Final = range(8192, 65536)
@@ -73,8 +72,6 @@ _MAX_NAME_LENGTH: Final = 28
 
 @dataclass
 class _HostState:
-    """A host, its connection and the run's claim on it."""
-
     host: Host
     control: SshControl
     base: str = ""
