@@ -221,9 +221,7 @@ def _describe_progress(phase: str, now_s: float, time_limit_s: float) -> str:
 def _check(
     folder: RunFolder, progress: Progress, display: Display, run: Mapping[str, Any] | None = None
 ) -> dict[str, Any]:
-    from raftstorm.harness.run.checking.stored_run import (
-        check_run,  # numpy is slow to import
-    )
+    from raftstorm.harness.run.checking.stored_run import check_run  # numpy is slow to import
 
     progress.begin("checking")
     display.refresh()

@@ -10,7 +10,7 @@ that the run ends instead of going on for minutes.
     it has crashed                                the caller of `ExitWatcher.guard`, if anyone
     an active fault *holds* it down               that fault, when it heals
     a fault has healed, but has *left* it down    the `Watchdog`, always
-    it has exited by design                       the `Watchdog`, by the server's restart policy
+    it has exited by design                       the `Watchdog`; in Compose, by restart policy until healing
 """
 
 from __future__ import annotations
@@ -65,211 +65,13 @@ STABLE_NS: Final = 10_000_000_000
 """As in Docker, the delay doubles with each restart, until a server has stayed up for this long."""
 
 
-class ExitWatcher:
-    """Collects the exits of a cluster's servers. It must `observe` the history to know which of them faults caused."""
-
-    def __init__(
-        self,
-        world: RealWorld,
-        system: System,
-        nodes: Sequence[Node],
-        monitor: Monitor,
-        count_failures: CountFailures | None = None,
-        accidents: AccidentDetector | None = None,
-    ) -> None:
-        self._accidents = accidents
-        self._count_failures = count_failures
-        self._logged_failures: Counter[str] = Counter()
-        """How many anomalies each node's log had when it was last read."""
-        self._exits_with_log_read: list[ServerExit] = []
-        self._world = world
-        self._monitor = monitor
-        self._servers = [_Server(world, system, node, self._excuse_by_dependencies) for node in nodes]
-        self._starting = False
-        self._nemesis_events: list[Event] = []
-        self._downtimes: list[Downtime] = []
-        """The periods in which a fault may keep a server down."""
-        self._reported_crashes: list[ServerExit] = []
-        self._quoted_errors: set[tuple[str, str]] = set()
-        """Each node and error that `describe` has quoted."""
-        self._reported_failed_restarts: set[tuple[str, int | None]] = set()
-        """Each node that has failed to start, with the time at which its fault began to heal."""
-        self.read_log: Callable[[str], Awaitable[str | None]] | None = None
-        """Returns a node's whole log. An exit has only its last lines, which may be the end of a long stack trace."""
-        self.on_failed_restart: Callable[[str, ServerExit], None] = lambda text, exited: None
-        """Handles a fault's first failed attempt to start a server, long before the attempts run out."""
-        self._watchdog = Watchdog(world, system, self.is_held, self._is_left_by_fault)
-
-    @property
-    def exits(self) -> list[ServerExit]:
-        return sorted((exited for server in self._servers for exited in server.exits), key=lambda exited: exited.time)
-
-    def observe(self, event: Event) -> None:
-        if event.process == NEMESIS:
-            self._nemesis_events.append(event)
-            self._downtimes = downtimes(self._nemesis_events)
-            if isinstance(event.value, dict) and event.value.get("action") in ("begin", "heal"):
-                self._watchdog.healing = event.value["action"] == "heal"
-
-    def is_held(self, name: str) -> bool:
-        """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
-        return any(name in period.targets and period.end is None for period in self._downtimes)
-
-    def _excuse_by_dependencies(self, node: Node, exited: ServerExit) -> ServerExit:
-        """Marks an exit as expected if a dependency of the node had a fault, or if the cluster is still starting."""
-        faulty = self._faulty_dependencies(node, exited)
-        if faulty or self._starting:
-            return msgspec.structs.replace(exited, expected=True, faulty_dependencies=faulty)
-        return msgspec.structs.replace(exited, expected=False, faulty_dependencies=None)
-
-    def _faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str]:
-        since_ns = exited.earliest - RECENT_NS  # a service may notice a broken connection only when it next uses it
-        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self._nemesis_events):
-            return list(node.layout.dependencies)
-        faulty_nodes: set[str] = set()
-        for fault in fault_intervals(self._nemesis_events, FaultInterval):
-            if fault.overlaps(since_ns, exited.time):
-                faulty_nodes.update(fault.names("targets"))
-                for link in (*fault.names("cut"), *fault.names("links")):
-                    faulty_nodes.update(link.split("->"))
-        return [name for name in node.layout.dependencies if name in faulty_nodes]
-
-    def _downtimes_at(self, exited: ServerExit) -> list[Downtime]:
-        return [period for period in self._downtimes if period.covers(exited)]
-
-    def _is_left_by_fault(self, exited: ServerExit) -> bool:
-        return self._is_failed_restart(exited) or self._is_late_reaction(exited)
-
-    def _is_failed_restart(self, exited: ServerExit) -> bool:
-        """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""
-        periods = self._downtimes_at(exited)
-        if exited.expected or not periods:
-            return False
-        return not any(period.caused(exited) for period in periods)
-
-    def _is_late_reaction(self, exited: ServerExit) -> bool:
-        """Returns whether a server that was running before healing began has exited over a disk error or dead child."""
-        for period in self._downtimes_at(exited):
-            may_be_noticed_late = Effect.IMPAIRS_DISK in period.effects or period.kills_child
-            started_before_healing = period.healing is not None and exited.started <= period.healing
-            if may_be_noticed_late and started_before_healing:
-                return True
-        return False
-
-    async def guard_startup(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
-        """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
-
-        async def abort(crash: ServerExit) -> None:
-            raise StartFailed(f"A server crashed during start-up, {await self.describe(crash)}")
-
-        self._starting = True
-        await self.inspect_all()
-        try:
-            return await self.guard(work(), abort)
-        except CannotRun:
-            if self._accidents is not None:
-                await self._accidents.check()
-            raise
-        finally:
-            self._starting = False
-            self._world.raise_unretrieved()  # the more likely reason for a timeout
-
-    async def guard(self, work: Coroutine[Any, Any, T], on_crash: Callable[[ServerExit], Awaitable[None]]) -> T:
-        """Awaits `work`, and meanwhile passes each crash to `on_crash`, which cancels the work by raising."""
-        working, watching = asyncio.create_task(work), asyncio.create_task(self._watch(on_crash))
-        try:
-            await asyncio.wait([working, watching], return_when=asyncio.FIRST_COMPLETED)
-            if not watching.done() and working.exception() is None:
-                watching.cancel()
-                await self._watchdog.finish()
-        finally:
-            working.cancel()
-            watching.cancel()
-            await asyncio.wait([working, watching])
-            await self._watchdog.stop()
-        for task in (watching, working):  # raises their errors, that of `on_crash` first
-            if not task.cancelled():
-                task.result()
-        return working.result()
-
-    async def describe(self, exited: ServerExit) -> str:
-        """Describes an exit. Its error is quoted only the first time, since a server may repeat it at every start."""
-        whole_log = None if self.read_log is None else await self.read_log(exited.node)
-        lines = process_log(exited, self.exits, whole_log or "")
-        crash = exited.crash(lines)
-        error = exited.node, crash.site if crash else exited.how
-        if error in self._quoted_errors:
-            return f"at {exited.time / 1e9:.3f} s: {exited.node} {exited.how} again, for the same reason"
-        self._quoted_errors.add(error)
-        return exited.describe(log=lines)
-
-    async def inspect_all(self) -> None:
-        """Brings `exits` up to date."""
-        await self._inspect(self._servers)
-
-    async def _watch(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
-        while True:
-            if self._accidents is not None:
-                await self._accidents.poll()
-            await self._report_exits(on_crash)
-            for server in self._servers:
-                if server.down and server.exits and not is_crash(server.exits[-1], self._downtimes):
-                    self._watchdog.on_down(server.node, server.exits[-1])
-            if self._world.has_unretrieved(PluginError):  # a hook has failed, and its node would stay out of service
-                self._world.raise_unretrieved()
-            await self._world.sleep(TICK_S)
-            await self._inspect([server for server in self._servers if self._is_due(server)])
-
-    async def _report_exits(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
-        for exited in self.exits:
-            if exited in self._reported_crashes:
-                continue
-            if is_crash(exited, self._downtimes) or await self._check_log_for_panic(exited):
-                self._reported_crashes.append(exited)
-                await on_crash(exited)
-            elif self._is_failed_restart(exited):
-                node_and_fault = exited.node, self._downtimes_at(exited)[-1].healing
-                if node_and_fault not in self._reported_failed_restarts:
-                    self._reported_failed_restarts.add(node_and_fault)
-                    self.on_failed_restart(await self.describe(exited), exited)
-
-    async def _check_log_for_panic(self, exited: ServerExit) -> bool:
-        """Returns whether the node's log has gained an anomaly. It is read once after each exit that may be a panic."""
-        is_orderly = exited.expected or exited.code in ORDERLY_CODES
-        if self._count_failures is None or exited in self._exits_with_log_read or is_orderly:
-            return False
-        self._exits_with_log_read.append(exited)
-        if any(Effect.IMPAIRS_DISK in period.effects for period in self._downtimes_at(exited)):
-            return False  # the fault may yet record that refusing to start was right
-        node = next(server.node for server in self._servers if server.node.name == exited.node)
-        before = self._logged_failures[node.name]
-        self._logged_failures[node.name] = max(before, await self._count_failures(node, list(self._nemesis_events)))
-        return self._logged_failures[node.name] > before
-
-    async def _inspect(self, servers: Sequence[_Server]) -> None:
-        await gather(self._world, {server.node.name: server.inspect() for server in servers}, name="exits")
-
-    def _is_due(self, server: _Server) -> bool:
-        """Returns whether it is time to inspect a server again."""
-        name = server.node.name
-        if any(name in period.targets and period.end is None and period.healing is None for period in self._downtimes):
-            return False  # the fault explains every exit, and a command might compete for the node's scarce memory
-        status = self._monitor.view()[name]
-        responds = status is not None and status.role != UNAVAILABLE
-        return self._world.now() > server.inspected_ns + (RESPONSIVE_INTERVAL_NS if responds else SILENT_INTERVAL_NS)
-
-
 class _Server:
     """Reads the exit records of one node, and keeps track of whether its server is running."""
 
     def __init__(
-        self,
-        world: RealWorld,
-        system: System,
-        node: Node,
-        excuse_by_dependencies: Callable[[Node, ServerExit], ServerExit],
+        self, world: RealWorld, system: System, node: Node, classify: Callable[[_Server, ServerExit], ServerExit]
     ) -> None:
-        self._excuse_by_dependencies = excuse_by_dependencies
+        self._classify = classify
         self._world = world
         self._system = system
         self.node = node
@@ -278,23 +80,21 @@ class _Server:
         self.down = False
         self._records_read = 0
         self._is_first_update = True
-        self._seen_running_ns: int | None = None
-        """When the server was last seen running, unless an exit has been recorded since."""
+        self._seen_running_ns = 0
+        self._expects_exit_record = False
+        """True from when the server is seen running until the exit of that process is in `exits`."""
 
     async def inspect(self) -> None:
         with suppress(CannotRun):  # a node that cannot be controlled says nothing about its server
             self.inspected_ns = self._world.now()
             deadline_ns = self.inspected_ns + RECORD_DELAY_NS
             await self._update()
-            while self._is_exit_record_missing():
+            while self.down and self._expects_exit_record:
                 if self._world.now() > deadline_ns:
                     await self._add_unrecorded_exit()
                     return
                 await self._world.sleep(TICK_S)
                 await self._update()
-
-    def _is_exit_record_missing(self) -> bool:
-        return self.down and self._seen_running_ns is not None
 
     async def _update(self) -> None:
         before_ns = self._world.now()
@@ -307,24 +107,13 @@ class _Server:
         self.down = not running
         if running:
             self._seen_running_ns = before_ns
+            self._expects_exit_record = True
         for exited in records:
-            self.exits.append(self._classify(exited))
-            if self._seen_running_ns is not None and exited.time >= self._seen_running_ns:
-                self._seen_running_ns = None
-
-    def _classify(self, exited: ServerExit) -> ServerExit:
-        """Marks an exit as expected if the system declares its code, or if the service's dependencies excuse it."""
-        if exited.code in traits(self._system).expected_exit_codes:
-            return msgspec.structs.replace(exited, expected=True)
-        if self.node.server is None or not self.node.layout.dependencies or exited.signalled:
-            return exited
-        restarts = sum(each.expected for each in self.exits)
-        if not self.node.server.restart_policy.allows(exited.code, restarts):
-            return exited
-        return self._excuse_by_dependencies(self.node, exited)
+            self.exits.append(self._classify(self, exited))
+            if exited.time >= self._seen_running_ns:
+                self._expects_exit_record = False
 
     async def _add_unrecorded_exit(self) -> None:
-        assert self._seen_running_ns is not None
         log = []
         with suppress(CannotRun):
             log = (await log_tail(self.node)).splitlines()
@@ -332,7 +121,7 @@ class _Server:
             node=self.node.name, code=None, started=0, earliest=self._seen_running_ns, time=self.inspected_ns, log=log
         )
         self.exits.append(gone)
-        self._seen_running_ns = None
+        self._expects_exit_record = False
 
 
 class Watchdog:
@@ -391,3 +180,206 @@ class Watchdog:
             self._restarts[node.name] += 1
             self._delays_s[node.name] = min(2 * delay_s, MAX_DELAY_S)
             await start_node(self._system, node)
+
+
+class ExitWatcher:
+    """Collects the exits of a cluster's servers. It must `observe` the history to know which of them faults caused."""
+
+    def __init__(
+        self,
+        world: RealWorld,
+        system: System,
+        nodes: Sequence[Node],
+        monitor: Monitor,
+        count_failures: CountFailures | None = None,
+        accidents: AccidentDetector | None = None,
+    ) -> None:
+        self._accidents = accidents
+        self._count_failures = count_failures
+        self._logged_failures: Counter[str] = Counter()
+        """How many anomalies each node's log had when it was last read."""
+        self._exits_with_log_read: list[ServerExit] = []
+        self._world = world
+        self._system = system
+        self._monitor = monitor
+        self._servers = [_Server(world, system, node, self._mark_if_expected) for node in nodes]
+        self._starting = False
+        self._nemesis_events: list[Event] = []
+        self._downtimes: list[Downtime] = []
+        """The periods in which a fault may keep a server down."""
+        self._reported_crashes: list[ServerExit] = []
+        self._quoted_errors: set[tuple[str, str]] = set()
+        """Each node and error that `describe` has quoted."""
+        self._reported_failed_restarts: set[tuple[str, int | None]] = set()
+        """Each node that has failed to start, with the time at which its fault began to heal."""
+        self.read_log: Callable[[str], Awaitable[str | None]] | None = None
+        """Returns a node's whole log. An exit has only its last lines, which may be the end of a long stack trace."""
+        self.on_failed_restart: Callable[[str, ServerExit], None] = lambda text, exited: None
+        """Handles a fault's first failed attempt to start a server, long before the attempts run out."""
+        self._watchdog = Watchdog(world, system, self.is_held, self._is_left_by_fault)
+
+    @property
+    def exits(self) -> list[ServerExit]:
+        return sorted((exited for server in self._servers for exited in server.exits), key=lambda exited: exited.time)
+
+    def observe(self, event: Event) -> None:
+        if event.process == NEMESIS:
+            self._nemesis_events.append(event)
+            self._downtimes = downtimes(self._nemesis_events)
+            if isinstance(event.value, dict) and event.value.get("action") in ("begin", "heal"):
+                self._watchdog.healing = event.value["action"] == "heal"
+
+    def is_held(self, name: str) -> bool:
+        """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
+        return any(name in period.targets and period.end is None for period in self._downtimes)
+
+    async def guard_startup(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
+        """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
+
+        async def abort(crash: ServerExit) -> None:
+            raise StartFailed(f"A server crashed during start-up, {await self.describe(crash)}")
+
+        self._starting = True
+        await self.inspect_all()
+        try:
+            return await self.guard(work(), abort)
+        except CannotRun:
+            if self._accidents is not None:
+                await self._accidents.check()
+            raise
+        finally:
+            self._starting = False
+            self._world.raise_unretrieved()  # the more likely reason for a timeout
+
+    async def guard(self, work: Coroutine[Any, Any, T], on_crash: Callable[[ServerExit], Awaitable[None]]) -> T:
+        """Awaits `work`, and meanwhile passes each crash to `on_crash`, which cancels the work by raising."""
+        working, watching = asyncio.create_task(work), asyncio.create_task(self._watch(on_crash))
+        try:
+            await asyncio.wait([working, watching], return_when=asyncio.FIRST_COMPLETED)
+            if not watching.done() and working.exception() is None:
+                watching.cancel()
+                await self._watchdog.finish()
+        finally:
+            working.cancel()
+            watching.cancel()
+            await asyncio.wait([working, watching])
+            await self._watchdog.stop()
+        for task in (watching, working):  # raises their errors, that of `on_crash` first
+            if not task.cancelled():
+                task.result()
+        return working.result()
+
+    async def _watch(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
+        while True:
+            if self._accidents is not None:
+                await self._accidents.poll()
+            await self._report_exits(on_crash)
+            for server in self._servers:
+                if server.down and server.exits and not is_crash(server.exits[-1], self._downtimes):
+                    self._watchdog.on_down(server.node, server.exits[-1])
+            if self._world.has_unretrieved(PluginError):  # a hook has failed, and its node would stay out of service
+                self._world.raise_unretrieved()
+            await self._world.sleep(TICK_S)
+            await self._inspect([server for server in self._servers if self._is_due(server)])
+
+    async def _report_exits(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
+        for exited in self.exits:
+            if exited in self._reported_crashes:
+                continue
+            if is_crash(exited, self._downtimes) or await self._check_log_for_panic(exited):
+                self._reported_crashes.append(exited)
+                await on_crash(exited)
+            elif self._is_failed_restart(exited):
+                node_and_fault = exited.node, self._downtimes_at(exited)[-1].healing
+                if node_and_fault not in self._reported_failed_restarts:
+                    self._reported_failed_restarts.add(node_and_fault)
+                    self.on_failed_restart(await self.describe(exited), exited)
+
+    async def _check_log_for_panic(self, exited: ServerExit) -> bool:
+        """Returns whether the node's log has gained an anomaly. It is read once after each exit that may be a panic."""
+        is_orderly = exited.expected or exited.code in ORDERLY_CODES
+        if self._count_failures is None or exited in self._exits_with_log_read or is_orderly:
+            return False
+        self._exits_with_log_read.append(exited)
+        if any(Effect.IMPAIRS_DISK in period.effects for period in self._downtimes_at(exited)):
+            return False  # the fault may yet record that refusing to start was right
+        node = next(server.node for server in self._servers if server.node.name == exited.node)
+        before = self._logged_failures[node.name]
+        self._logged_failures[node.name] = max(before, await self._count_failures(node, list(self._nemesis_events)))
+        return self._logged_failures[node.name] > before
+
+    def _mark_if_expected(self, server: _Server, exited: ServerExit) -> ServerExit:
+        """An exit is by design if the system declares its code, or if a service exits to wait for a dependency."""
+        node = server.node
+        if exited.code in traits(self._system).expected_exit_codes:
+            return msgspec.structs.replace(exited, expected=True)
+        if node.server is None or not node.layout.dependencies or exited.signalled:
+            return exited
+        restarts = sum(earlier.expected for earlier in server.exits)
+        if not node.server.restart_policy.allows(exited.code, restarts):
+            return exited
+        faulty = self._faulty_dependencies(node, exited)
+        if faulty or self._starting:
+            return msgspec.structs.replace(exited, expected=True, faulty_dependencies=faulty)
+        return msgspec.structs.replace(exited, expected=False, faulty_dependencies=None)
+
+    def _faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str]:
+        since_ns = exited.earliest - RECENT_NS  # a service may notice a broken connection only when it next uses it
+        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self._nemesis_events):
+            return list(node.layout.dependencies)
+        faulty_nodes: set[str] = set()
+        for fault in fault_intervals(self._nemesis_events, FaultInterval):
+            if fault.overlaps(since_ns, exited.time):
+                faulty_nodes.update(fault.names("targets"))
+                for link in (*fault.names("cut"), *fault.names("links")):
+                    faulty_nodes.update(link.split("->"))
+        return [name for name in node.layout.dependencies if name in faulty_nodes]
+
+    def _downtimes_at(self, exited: ServerExit) -> list[Downtime]:
+        return [period for period in self._downtimes if period.covers(exited)]
+
+    def _is_left_by_fault(self, exited: ServerExit) -> bool:
+        return self._is_failed_restart(exited) or self._is_late_reaction(exited)
+
+    def _is_failed_restart(self, exited: ServerExit) -> bool:
+        """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""
+        periods = self._downtimes_at(exited)
+        if exited.expected or not periods:
+            return False
+        return not any(period.caused(exited) for period in periods)
+
+    def _is_late_reaction(self, exited: ServerExit) -> bool:
+        """Returns whether a server that was running before healing began has exited over a disk error or dead child."""
+        for period in self._downtimes_at(exited):
+            may_be_noticed_late = Effect.IMPAIRS_DISK in period.effects or period.kills_child
+            started_before_healing = period.healing is not None and exited.started <= period.healing
+            if may_be_noticed_late and started_before_healing:
+                return True
+        return False
+
+    async def describe(self, exited: ServerExit) -> str:
+        """Describes an exit. Its error is quoted only the first time, since a server may repeat it at every start."""
+        whole_log = None if self.read_log is None else await self.read_log(exited.node)
+        lines = process_log(exited, self.exits, whole_log or "")
+        crash = exited.crash(lines)
+        error = exited.node, crash.site if crash else exited.how
+        if error in self._quoted_errors:
+            return f"at {exited.time / 1e9:.3f} s: {exited.node} {exited.how} again, for the same reason"
+        self._quoted_errors.add(error)
+        return exited.describe(log=lines)
+
+    async def inspect_all(self) -> None:
+        """Brings `exits` up to date."""
+        await self._inspect(self._servers)
+
+    async def _inspect(self, servers: Sequence[_Server]) -> None:
+        await gather(self._world, {server.node.name: server.inspect() for server in servers}, name="exits")
+
+    def _is_due(self, server: _Server) -> bool:
+        """Returns whether it is time to inspect a server again."""
+        name = server.node.name
+        if any(name in period.targets and period.end is None and period.healing is None for period in self._downtimes):
+            return False  # the fault explains every exit, and a command might compete for the node's scarce memory
+        status = self._monitor.view()[name]
+        responds = status is not None and status.role != UNAVAILABLE
+        return self._world.now() > server.inspected_ns + (RESPONSIVE_INTERVAL_NS if responds else SILENT_INTERVAL_NS)

@@ -1,6 +1,6 @@
 """Executes one run on real nodes and records it in a run directory.
 
-    start the cluster -> install and start the system -> coordinator -> collect logs and traces -> tear down
+    deploy the cluster -> the `Coordinator` applies load and faults -> collect logs and traces -> tear down
 
 An error before the first operation is raised: the run was not possible. A later harness error is stored as `trouble` in
 run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early. Its second crash
@@ -86,19 +86,19 @@ class Runner:
         self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: ControlServer
     ) -> None:
         self._plan = plan
-        self._experiment = experiment = plan.experiment
-        assert experiment.seed is not None
+        self._experiment = plan.experiment
+        assert plan.experiment.seed is not None
         self._folder = folder
         self._progress = progress
         self._display = display
         self._control = control
-        self._seed: int = experiment.seed
+        self._seed: int = plan.experiment.seed
         self._system = plan.system
         self._coordinator: Coordinator | None = None
         self._capture: PacketCapture | None = None
         self._accidents: AccidentDetector
         self._cutoff: asyncio.Timeout | None = None
-        """Ends the coordinator early. It is set while that runs."""
+        """A timeout around the running coordinator. It has no deadline until `stop` gives it one."""
         self._crashed: set[str] = set()
         self.stopped = False
         """Whether `stop` was called."""
@@ -208,7 +208,8 @@ class Runner:
         async with deploy_cluster(deployment, self._system) as cluster:
             world = RealWorld(self._seed)
             self._clock = world.now
-            self._plan, self._experiment = deployment.plan, deployment.plan.experiment
+            self._plan = deployment.plan  # deploying may have corrected the topology
+            self._experiment = self._plan.experiment
             self._save_run(
                 options=self._experiment.stored_options(),
                 topology=msgspec.to_builtins(list(self._plan.topology)),
@@ -306,19 +307,23 @@ class Runner:
         if self._accidents.accident is not None:
             self._save_run(accident=msgspec.to_builtins(self._accidents.accident))
 
-    async def _run_until_cutoff(self, coordinator: Coordinator) -> None:
-        self._cutoff = cutoff = asyncio.timeout(None)
+    @contextmanager
+    def _recording_errors(self) -> Iterator[None]:
         try:
-            async with cutoff:
-                await coordinator.run()
-        except TimeoutError:
-            if not cutoff.expired():
-                raise
-            raise CannotRun(
-                f"The run was interrupted in the phase {phase_label(self._phases[-1]['name'])!r}."
-            ) from None
-        finally:
-            self._cutoff = None
+            yield
+        except RaftstormError as error:
+            log.error("%s", error)
+            self._append_trouble(str(error))
+        except Exception as error:
+            culprit = "Error in a plug-in" if plugins.raised_by_plugin(error) else "Internal error in raftstorm"
+            log.exception(culprit)
+            self._append_trouble(f"{culprit}: {plugins.describe(error)}; harness.log has the traceback.")
+
+    def _append_trouble(self, message: str) -> None:
+        message = mask(message, foreign=True)
+        if message != self.run.get("trouble"):
+            self._display.echo(message)
+            self._save_run(trouble=f"{self.run.get('trouble', '')} {message}".strip())
 
     async def _run_coordinator(self, world: RealWorld, cluster: Cluster) -> None:
         assert self._coordinator is not None
@@ -338,6 +343,19 @@ class Runner:
                 task.cancel()
             self._save_run(scheduling_delay=msgspec.to_builtins(delay))
             self._save_results_of(self._coordinator)
+
+    async def _run_until_cutoff(self, coordinator: Coordinator) -> None:
+        self._cutoff = cutoff = asyncio.timeout(None)
+        try:
+            async with cutoff:
+                await coordinator.run()
+        except TimeoutError:
+            if not cutoff.expired():
+                raise
+            phase = phase_label(self._phases[-1]["name"])
+            raise CannotRun(f"The run was interrupted in the phase {phase!r}.") from None
+        finally:
+            self._cutoff = None
 
     def _save_results_of(self, coordinator: Coordinator) -> None:
         self._save_run(steps=msgspec.to_builtins([*coordinator.steps.values()]))
@@ -425,24 +443,6 @@ class Runner:
             self._coordinator.interpreter.stop()
         if not watcher.is_held(crash.node):
             await start_node(self._system, next(node for node in cluster.nodes if node.name == crash.node))
-
-    @contextmanager
-    def _recording_errors(self) -> Iterator[None]:
-        """Stores an exception as the run's `trouble`, after any earlier one."""
-        try:
-            yield
-            return
-        except RaftstormError as error:
-            log.error("%s", error)
-            message = str(error)
-        except Exception as error:
-            culprit = "Error in a plug-in" if plugins.raised_by_plugin(error) else "Internal error in raftstorm"
-            log.exception(culprit)
-            message = f"{culprit}: {plugins.describe(error)}; harness.log has the traceback."
-        message = mask(message, foreign=True)
-        if message != self.run.get("trouble"):
-            self._display.echo(message)
-            self._save_run(trouble=f"{self.run.get('trouble', '')} {message}".strip())
 
     async def _collect_evidence(self, world: RealWorld, cluster: Cluster, watcher: ExitWatcher) -> None:
         with self._phase("collecting logs"):

@@ -51,8 +51,6 @@ DELAY_TOLERANCE: Final = 1.2
 BANDWIDTH_TOLERANCE: Final = 1.3
 """The tolerance on measured bandwidth, since packets sent after a pause arrive early."""
 
-ExpectedAndTotal = tuple[Impairment, Impairment]
-"""The impairment to verify on a link, and the link's total impairment."""
 PingStats = dict[str, Any]
 """The ping statistics of one link. "shown" is True if the pings showed the expected effects."""
 
@@ -84,6 +82,30 @@ class ShellPackets:
         self._baseline_lock = Lock(world)
         """Ensures that concurrent faults measure the baseline only once."""
 
+    def _is_hold(self, fault: str) -> bool:
+        return any(impairment.connection for impairment in self._impairments.get(fault, {}).values())
+
+    def _applied_faults(self) -> list[str]:
+        """Returns the faults whose removal has not begun."""
+        return sorted(self._impairments.keys() - self._healing)
+
+    def _total_impairment(self, link: Link) -> Impairment:
+        """Combines the impairments of all faults on a link."""
+        return combine(
+            self._impairments[fault][link] for fault in self._applied_faults() if link in self._impairments[fault]
+        )
+
+    def _totals_by_source(self, name: str) -> dict[str, Impairment]:
+        """Returns the total impairment of each link to this node, by source."""
+        links = {link for fault in self._applied_faults() for link in self._impairments[fault]}
+        return {source: self._total_impairment(Link(source, name)) for source in _sources(links, name)}
+
+    async def _on_targets(self, fault: str, action: Callable[[str], Awaitable[Details]], task: str) -> Evidence:
+        """Runs an action on each node that receives packets affected by the fault."""
+        targets = sorted({link.target for link in self._impairments.get(fault, {})})
+        response = await on_each(self._world, {target: action(target) for target in targets}, name=task)
+        return Evidence(effective=response.effective, details={"nodes": response.details}, reason=response.reason)
+
     async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
         try:
             if not impairment.connection:  # a hold does not change how pings travel
@@ -94,53 +116,6 @@ class ShellPackets:
             return await self._impair(fault, sorted(links))
         except FaultError as error:
             return evidence({}, [str(error)])
-
-    async def verify_active(self, fault: str) -> Evidence:
-        return await self._on_targets(fault, lambda name: self._verify_rules(name, fault), "verify")
-
-    async def heal(self, fault: str) -> Evidence:
-        removal = await self._remove_and_count(fault)
-        if not removal.effective:
-            return removal
-        links = self._impairments.get(fault, {})
-        freed_links = [link for link in links if self._total_impairment(link) is NO_IMPAIRMENT]
-        try:
-            measured, errors = await self._verify_unimpaired(freed_links)
-        except FaultError as error:
-            return evidence(removal.details, [str(error)])
-        details = removal.details | {"links": by_link(measured)} | self._counters[fault].affected_at_end
-        if not errors:  # otherwise it stays in `_healing`, to be verified again
-            self._impairments.pop(fault, None)
-            self._counters.pop(fault)
-            self._healing.discard(fault)
-        return evidence(details, errors)
-
-    async def _remove_and_count(self, fault: str) -> Evidence:
-        counters = self._counters[fault]
-        if not self._is_hold(fault):
-            with suppress(FaultError):  # the rules are gone if adding them failed, or if this is not the first attempt
-                counters.affected_at_end = await self._count_affected(fault)
-        self._healing.add(fault)
-        removal = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
-        if self._is_hold(fault) and removal.effective:  # the nodes report held packets when they release them
-            held = _held_packets(self._impairments[fault], removal.details["nodes"])
-            counters.affected_at_end.setdefault(AFFECTED, held)
-        return removal
-
-    async def verify_healed(self) -> Evidence:
-        checks = {name: self._queue.leftovers(name) for name in self._nodes}
-        try:
-            left = await gather(self._world, checks, name="leftovers")
-            measured, errors = await self._verify_unimpaired(self._baseline_ms)  # empty if there never was a fault
-        except FaultError as error:
-            return evidence({}, [str(error)])
-        leftovers = [error for node_errors in left.values() for error in node_errors]
-        return evidence({"links": by_link(measured)}, leftovers + errors)
-
-    # Adding, removing
-
-    def _is_hold(self, fault: str) -> bool:
-        return any(impairment.connection for impairment in self._impairments.get(fault, {}).values())
 
     async def _impair(self, fault: str, links: Sequence[Link]) -> Evidence:
         corrupted = {link.target for link in links if self._impairments[fault][link].corrupt}
@@ -156,11 +131,13 @@ class ShellPackets:
         details = applied.details | timing | result.details | await self._count_affected(fault)
         return Evidence(effective=result.effective, details=details, reason=result.reason)
 
-    async def _count_affected(self, fault: str) -> Details:
-        links = self._impairments.get(fault, {})
-        targets = sorted({link.target for link in links})
-        counts = {name: self._queue.count_queued(name, fault, _sources(links, name)) for name in targets}
-        return affected_evidence(await gather(self._world, counts, name="count"))
+    async def _add(self, name: str, fault: str) -> Details:
+        async with self._locks[name]:
+            response = await self._queue.add_fault(
+                name, fault, _sources(self._impairments[fault], name), self._totals_by_source(name)
+            )
+            self._counters[fault].kernel_at_start[name] = response.pop("kernel", {})
+            return response
 
     async def _verify_with_retries(self, fault: str, links: Sequence[Link]) -> Evidence:
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
@@ -196,17 +173,41 @@ class ShellPackets:
         }
         return evidence({name: value for name, value in details.items() if value}, problems)
 
-    async def _add(self, name: str, fault: str) -> Details:
-        async with self._locks[name]:
-            response = await self._queue.add_fault(
-                name, fault, _sources(self._impairments[fault], name), self._totals_by_source(name)
-            )
-            self._counters[fault].kernel_at_start[name] = response.pop("kernel", {})
-            return response
+    async def verify_active(self, fault: str) -> Evidence:
+        return await self._on_targets(fault, lambda name: self._verify_rules(name, fault), "verify")
 
     async def _verify_rules(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
             return await self._queue.verify_active(name, fault)
+
+    async def heal(self, fault: str) -> Evidence:
+        removal = await self._remove_and_count(fault)
+        if not removal.effective:
+            return removal
+        links = self._impairments.get(fault, {})
+        freed_links = [link for link in links if self._total_impairment(link) is NO_IMPAIRMENT]
+        try:
+            measured, errors = await self._verify_unimpaired(freed_links)
+        except FaultError as error:
+            return evidence(removal.details, [str(error)])
+        details = removal.details | {"links": by_link(measured)} | self._counters[fault].affected_at_end
+        if not errors:  # otherwise it stays in `_healing`, to be verified again
+            self._impairments.pop(fault, None)
+            self._counters.pop(fault)
+            self._healing.discard(fault)
+        return evidence(details, errors)
+
+    async def _remove_and_count(self, fault: str) -> Evidence:
+        counters = self._counters[fault]
+        if not self._is_hold(fault):
+            with suppress(FaultError):  # the rules are gone if adding them failed, or if this is not the first attempt
+                counters.affected_at_end = await self._count_affected(fault)
+        self._healing.add(fault)
+        removal = await self._on_targets(fault, lambda name: self._remove(name, fault), "heal")
+        if self._is_hold(fault) and removal.effective:  # the nodes report held packets when they release them
+            held = _held_packets(self._impairments[fault], removal.details["nodes"])
+            counters.affected_at_end.setdefault(AFFECTED, held)
+        return removal
 
     async def _remove(self, name: str, fault: str) -> Details:
         async with self._locks[name]:
@@ -216,28 +217,21 @@ class ShellPackets:
             increases = {counter: value - before.get(counter, value) for counter, value in after.items()}
             return response | {"kernel": increases}
 
-    def _totals_by_source(self, name: str) -> dict[str, Impairment]:
-        """Returns the total impairment of each link to this node, by source."""
-        links = {link for fault in self._applied_faults() for link in self._impairments[fault]}
-        return {source: self._total_impairment(Link(source, name)) for source in _sources(links, name)}
+    async def _count_affected(self, fault: str) -> Details:
+        links = self._impairments.get(fault, {})
+        targets = sorted({link.target for link in links})
+        counts = {name: self._queue.count_queued(name, fault, _sources(links, name)) for name in targets}
+        return affected_evidence(await gather(self._world, counts, name="count"))
 
-    def _total_impairment(self, link: Link) -> Impairment:
-        """Combines the impairments of all faults on a link."""
-        return combine(
-            self._impairments[fault][link] for fault in self._applied_faults() if link in self._impairments[fault]
-        )
-
-    def _applied_faults(self) -> list[str]:
-        """Returns the faults whose removal has not begun."""
-        return sorted(self._impairments.keys() - self._healing)
-
-    async def _on_targets(self, fault: str, action: Callable[[str], Awaitable[Details]], name: str) -> Evidence:
-        """Runs an action on each node that receives packets affected by the fault."""
-        targets = sorted({link.target for link in self._impairments.get(fault, {})})
-        response = await on_each(self._world, {target: action(target) for target in targets}, name=name)
-        return Evidence(effective=response.effective, details={"nodes": response.details}, reason=response.reason)
-
-    # Verification
+    async def verify_healed(self) -> Evidence:
+        checks = {name: self._queue.leftovers(name) for name in self._nodes}
+        try:
+            left = await gather(self._world, checks, name="leftovers")
+            measured, errors = await self._verify_unimpaired(self._baseline_ms)  # empty if there never was a fault
+        except FaultError as error:
+            return evidence({}, [str(error)])
+        leftovers = [error for node_errors in left.values() for error in node_errors]
+        return evidence({"links": by_link(measured)}, leftovers + errors)
 
     async def _measure_baseline(self) -> None:
         """Measures the baseline of the unimpaired links that have none yet."""
@@ -260,22 +254,21 @@ class ShellPackets:
         self, expected: Mapping[Link, Impairment], total: Mapping[Link, Impairment]
     ) -> dict[Link, PingStats]:
         """Pings all links concurrently, looking for the `expected` effects. Raises FaultError or ControlError."""
-        targets: dict[str, dict[str, ExpectedAndTotal]] = {}
-        for link in sorted(expected):
-            targets.setdefault(link.source, {})[link.target] = expected[link], total[link]
-        requests = {source: self._measure_from(source, targets[source]) for source in targets}
-        response = await gather(self._world, requests, name="measure")
-        return {Link(source, target): response[source][target] for source, target in sorted(expected)}
+        address_of = {link: peer_host_and_port(self._nodes[link.target])[0] for link in sorted(expected)}
 
-    async def _measure_from(self, source: str, targets: Mapping[str, ExpectedAndTotal]) -> dict[str, PingStats]:
-        by_address = {peer_host_and_port(self._nodes[target])[0]: target for target in targets}
-        links = {
-            address: [impairment.as_dict() for impairment in targets[target]] for address, target in by_address.items()
-        }
-        max_delay_s = max(total.delay_s + total.jitter_s + total.slow_s for _, total in targets.values())
-        seconds = min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s)
-        response, _ = await run_program(self._nodes[source], PROGRAM, "measure", {"links": links, "seconds": seconds})
-        return {by_address[address]: stats for address, stats in response.items()}
+        async def ping_from(source: str) -> dict[str, PingStats]:
+            links = [link for link in address_of if link.source == source]
+            max_delay_s = max(total[link].delay_s + total[link].jitter_s + total[link].slow_s for link in links)
+            request = {
+                "links": {address_of[link]: [expected[link].as_dict(), total[link].as_dict()] for link in links},
+                "seconds": min(MAX_MEASURE_S, MEASURE_S + 3 * max_delay_s),
+            }
+            stats_by_address, _ = await run_program(self._nodes[source], PROGRAM, "measure", request)
+            return dict(stats_by_address)
+
+        sources = sorted({link.source for link in expected})
+        stats = await gather(self._world, {source: ping_from(source) for source in sources}, name="measure")
+        return {link: stats[link.source][address] for link, address in address_of.items()}
 
     async def _partitioned(self, links: Iterable[Link]) -> list[Link]:
         """Returns those of the links that a partition cuts. Packet faults never affect the probes that show this."""

@@ -34,6 +34,17 @@ HEALED_PROBE_S: Final = 1.0
 """The probe timeout when a link is expected to work."""
 
 
+class BypassDetector(Protocol):
+    """Detects node-to-node traffic that a partition does not block.
+
+    Probes verify only the path that the harness controls. Local nodes can also connect to each other without the relay.
+    SSH hosts can use a second network, or a port that the firewall rules exempt for clients. Containers need no such
+    check, because they have one interface and the rules cover all of its ports."""
+
+    async def find(self, fault: str, links: Collection[Link]) -> list[str]:
+        """Describes all traffic that bypasses the cut links. Called after cutting them, and again before healing."""
+
+
 class ShellNetwork:
     def __init__(
         self,
@@ -195,20 +206,6 @@ def affected_evidence(traffic: Mapping[str, Mapping[str, Traffic]]) -> Details:
 
 def by_link(outcomes: Mapping[Link, Any]) -> dict[str, Any]:
     return {link.label: outcome for link, outcome in outcomes.items()}
-
-
-# Detects node-to-node traffic that a partition does not block.
-#
-# Probes verify only the path that the harness controls. On the local backend, nodes can also connect to each other
-# without the relay. On SSH hosts, they can use a second network or a port that the firewall rules exempt for clients.
-# Containers need no such check, because they have one interface and the rules cover all of its ports.
-
-
-class BypassDetector(Protocol):
-    async def find(self, fault: str, links: Collection[Link]) -> list[str]:
-        """Describes all traffic that bypasses the cut links.
-
-        Called when a partition begins, and again before it is healed."""
 
 
 class DirectConnection(NamedTuple):

@@ -131,8 +131,8 @@ def test_a_worker_may_rely_on_its_policy_while_a_dependency_has_a_fault(config, 
     events = fault("kill", 10, 20, 21, targets=("db",))
     for event in events:
         watcher.observe(event)
-    exited = watcher._servers[0]._classify(
-        ServerExit(node="n1", code=code, started=0, earliest=time_s * S, time=time_s * S)
+    exited = watcher._mark_if_expected(
+        watcher._servers[0], ServerExit(node="n1", code=code, started=0, earliest=time_s * S, time=time_s * S)
     )
     assert exited.faulty_dependencies == faulty
     result = check_exits([exited], events)
