@@ -17,7 +17,6 @@ from pathlib import Path
 from typing import Any, Final
 
 import msgspec
-from msgspec.structs import replace as replace_fields
 
 from raftstorm.checkers.errors import describe_validation_error, suggest
 from raftstorm.checkers.formatting import durations
@@ -137,172 +136,6 @@ class NightlyConfig:
     """The unmet requirement of each table that is not among `cells`."""
 
 
-def read_config(
-    path: str, folder: Path | None = None, prefixes: Sequence[str] = (), earlier: Sequence[str] = ()
-) -> NightlyConfig:
-    """Reads a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput.
-
-    With `prefixes`, only the cells whose names begin with one of them are kept, and only their tables are loaded.
-    `earlier` has the names of the cells of earlier nights, latest first.
-    """
-    file = read_toml("The nightly configuration", path)
-    folder = Path(path).parent if folder is None else folder
-    settings = _read_settings(file)
-    tables = file.tables("cell")
-    if not tables:
-        raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
-
-    cells = _read_canary(file, folder)
-    table_names: list[str] = []
-    skipped: dict[str, str] = {}
-    requirements = Requirements(folder)
-    for number, table in enumerate(tables):
-        with _errors_at(file, "[[cell]]", number):
-            name, options, cell_settings = _read_table(table, {CANARY, *table_names})
-            table_names.append(name)
-            if prefixes and not _may_have_selected_cells(name, prefixes):
-                continue
-            if reason := requirements.unmet(cell_settings.requires):
-                skipped[name] = reason
-            else:
-                cells += _expand(name, options, cell_settings, folder, settings)
-
-    cells = [keep_earlier_name(cell, earlier) for cell in cells]
-    if prefixes:
-        selected = {
-            name for prefix in prefixes for name in _names_selected_by(file, prefix, cells, table_names, skipped)
-        }
-        cells = [cell for cell in cells if cell.canary or cell.name in selected]
-    with _errors_at(file):
-        check_budget(cells, settings.budget_s)
-    return NightlyConfig(path, file.text, settings, tuple(cells), skipped)
-
-
-def _may_have_selected_cells(table_name: str, prefixes: Sequence[str]) -> bool:
-    return any(table_name.startswith(prefix) or prefix.startswith(f"{table_name}/") for prefix in prefixes)
-
-
-def _names_selected_by(
-    file: TomlFile, prefix: str, cells: Sequence[Cell], tables: Sequence[str], skipped: Mapping[str, str]
-) -> list[str]:
-    """Returns the cells that `--cell` means. The full name kv/kill does not also select kv/kill+pause."""
-    names = [*(cell.name for cell in cells), *skipped]
-    table_name, slash, _ = prefix.partition("/")
-    may_be_full_name = prefix in names or table_name in skipped  # the cells of a skipped table are unknown
-    if slash and may_be_full_name:
-        return [prefix]
-    if matches := [name for name in names if name.startswith(prefix)]:
-        return matches
-    known = [*dict.fromkeys([*tables, *(cell.name for cell in cells if not cell.canary)])]
-    raise BadInput(f"{file} has no cell whose name begins with {prefix!r}: {suggest(prefix, known)}")
-
-
-def read_settings(path: str) -> NightlyConfig:
-    """Reads a configuration without loading its cells. Raises BadInput."""
-    file = read_toml("The nightly configuration", path)
-    return NightlyConfig(path, file.text, _read_settings(file), ())
-
-
-def check_budget(cells: Sequence[Cell], budget_s: float | None) -> None:
-    """Raises BadInput if some cell cannot complete a single run within the budget."""
-    longest = max(cells, key=lambda cell: min_duration_s(cell.experiment), default=None)
-    if longest is None or budget_s is None:
-        return
-    needed_s = min_duration_s(longest.experiment)
-    if budget_s < needed_s:
-        raise BadInput(
-            f"a 'budget' of {durations.format_duration(budget_s)} is too short for one run of {longest.name}, "
-            f"which takes at least {durations.format_duration(needed_s)}"
-        )
-
-
-def _read_settings(file: TomlFile) -> Settings:
-    given = {name: value for name, value in file.content.items() if name not in ("cell", CANARY)}
-    with _errors_at(file):
-        check_names(given, [*SETTINGS, "cell", CANARY], "the top level")
-        return msgspec.convert(given, Settings)
-
-
-def _check_keys(table: Mapping[str, Any], allowed: Sequence[str], what: str) -> None:
-    documented_names = [OPTIONS[key].name if key in OPTIONS else key for key in table]
-    check_names(dict.fromkeys(documented_names), allowed, what)
-
-
-def _normalize_options(options: Mapping[str, Any]) -> dict[str, Any]:
-    """The matrix options stay as they are, since their lists mean alternatives."""
-    return normalize(options) | {key: options[key] for key in (*MATRIX_OPTIONS, PARAM) if key in options}
-
-
-def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, dict[str, Any], CellSettings]:
-    """Returns a table's name, its run options and its own settings, without loading anything that they name."""
-    _check_keys(table, [*_OPTION_NAMES, *CELL_SETTINGS], "a cell")
-    options = _normalize_options({key: value for key, value in table.items() if key not in CELL_SETTINGS})
-    name = options.pop("name", None)
-    if name is None:
-        raise BadInput("a cell needs a 'name', which identifies it across nightly runs")
-    if not isinstance(name, str) or not _NAME.fullmatch(name):
-        raise BadInput(f"a cell's 'name' may only have letters, digits, dots, dashes and underscores, not {name!r}")
-    if name in used_names:
-        raise BadInput(f"the 'name' {name!r} is already in use")
-    return name, options, msgspec.convert(table, CellSettings)
-
-
-def _expand(
-    name: str, options: Mapping[str, Any], table: CellSettings, folder: Path, top_level: Settings
-) -> list[Cell]:
-    """Returns the cells of one table, which has these run `options`."""
-    if table.experiment is not None:
-        options = _inherit(load_file(str(folder.absolute() / table.experiment)), options)
-    options = {**options, "expected": [*table.patterns, *top_level.expected]}
-    build = locate_build(table.build, options, folder) if table.build else None
-
-    unbuilt_server = options.pop("server", None) if build else None  # it would fail validation, so it is added later
-    if table.explore is None:
-        cells = [*expand_cells(name, options, folder, top_level.seeds)]
-    else:
-        cells = [search_cell(name, options, folder, durations.parse_duration(table.explore))]
-    if unbuilt_server is not None:
-        server = str(folder / str(unbuilt_server))
-        cells = [replace(cell, experiment=replace_fields(cell.experiment, server=server)) for cell in cells]
-
-    if cells[0].experiment.simulated:
-        _check_spelling(table, top_level)
-    return [replace(cell, expectation=table.expectation, build=build) for cell in cells]
-
-
-def _check_spelling(table: CellSettings, top_level: Settings) -> None:
-    # Earlier releases accepted any name in the top-level `expected`, so only its "containing" patterns are checked.
-    containing = [pattern for pattern in top_level.expected if split_pattern(pattern)[1] is not None]
-    for pattern in table.patterns + containing:
-        if error := misspelling(pattern):
-            raise BadInput(error)
-
-
-def _inherit(experiment: dict[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the options of an experiment file, overridden by those of a table."""
-    # A list in an experiment means all of its items at once, and in a cell one at a time.
-    experiment |= {key: [experiment[key]] for key in MATRIX_OPTIONS if key in experiment}
-    if isinstance(options.get(PARAM), Mapping):
-        inherited = (setting.partition("=") for setting in experiment.pop(PARAM, ()))
-        parameters = {name: value for name, _, value in inherited}
-        options = {**options, PARAM: parameters | options[PARAM]}
-    return override(experiment, options)
-
-
-def _read_canary(file: TomlFile, folder: Path) -> list[Cell]:
-    """Returns the canary's cells. They default to the simulator, which is cheapest and can find every bug."""
-    table = file.content.get(CANARY)
-    if table is None:
-        return []
-    with _errors_at(file, f"[{CANARY}]"):
-        if not isinstance(table, dict) or "bug" not in table:
-            raise BadInput("the canary needs a 'bug' to detect: `raftstorm bugs` lists them")
-        _check_keys(table, [name for name in _OPTION_NAMES if name != "name"], "the canary")
-        options = {"cluster": "sim", **_normalize_options(table)}
-        runs = CANARY_RUNS if is_simulator(options["cluster"]) else REAL_CANARY_RUNS
-        return [*expand_cells(CANARY, options, folder, runs, canary=True)]
-
-
 @contextmanager
 def _errors_at(file: TomlFile, header: str = "", number: int = 0) -> Iterator[None]:
     """Adds the table and the line to any validation error, as in "is invalid at [[cell]] 2 (line 9): ...".
@@ -377,3 +210,170 @@ def _run(command: str, folder: Path) -> tuple[bool, str]:
     except (OSError, ValueError) as error:
         return False, str(error)
     return process.returncode == 0, process.stdout.decode("utf-8", "replace")
+
+
+def read_config(
+    path: str, folder: Path | None = None, prefixes: Sequence[str] = (), earlier: Sequence[str] = ()
+) -> NightlyConfig:
+    """Reads a configuration whose paths are relative to `folder`, by default its own directory. Raises BadInput.
+
+    With `prefixes`, only the cells whose names begin with one of them are kept, and only their tables are loaded.
+    `earlier` has the names of the cells of earlier nights, latest first.
+    """
+    file = read_toml("The nightly configuration", path)
+    folder = Path(path).parent if folder is None else folder
+    settings = _read_settings(file)
+    tables = file.tables("cell")
+    if not tables:
+        raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
+
+    cells = _read_canary(file, folder)
+    table_names: list[str] = []
+    skipped: dict[str, str] = {}
+    requirements = Requirements(folder)
+    for number, table in enumerate(tables):
+        with _errors_at(file, "[[cell]]", number):
+            name, options, cell_settings = _read_table(table, {CANARY, *table_names})
+            table_names.append(name)
+            if prefixes and not _may_have_selected_cells(name, prefixes):
+                continue
+            if reason := requirements.unmet(cell_settings.requires):
+                skipped[name] = reason
+            else:
+                cells += _expand(name, options, cell_settings, folder, settings)
+
+    cells = [keep_earlier_name(cell, earlier) for cell in cells]
+    if prefixes:
+        selected: list[str] = []
+        for prefix in prefixes:
+            selected += _names_selected_by(file, prefix, cells, table_names, skipped)
+        cells = [cell for cell in cells if cell.canary or cell.name in selected]
+    with _errors_at(file):
+        check_budget(cells, settings.budget_s)
+    return NightlyConfig(path, file.text, settings, tuple(cells), skipped)
+
+
+def _may_have_selected_cells(table_name: str, prefixes: Sequence[str]) -> bool:
+    return any(table_name.startswith(prefix) or prefix.startswith(f"{table_name}/") for prefix in prefixes)
+
+
+def _names_selected_by(
+    file: TomlFile, prefix: str, cells: Sequence[Cell], tables: Sequence[str], skipped: Mapping[str, str]
+) -> list[str]:
+    """Returns the cells that `--cell` means. The full name kv/kill does not also select kv/kill+pause."""
+    names = [*(cell.name for cell in cells), *skipped]
+    table_name, slash, _ = prefix.partition("/")
+    may_be_full_name = prefix in names or table_name in skipped  # the cells of a skipped table are unknown
+    if slash and may_be_full_name:
+        return [prefix]
+    if matches := [name for name in names if name.startswith(prefix)]:
+        return matches
+    known = [*dict.fromkeys([*tables, *(cell.name for cell in cells if not cell.canary)])]
+    raise BadInput(f"{file} has no cell whose name begins with {prefix!r}: {suggest(prefix, known)}")
+
+
+def read_settings(path: str) -> NightlyConfig:
+    """Reads a configuration without loading its cells. Raises BadInput."""
+    file = read_toml("The nightly configuration", path)
+    return NightlyConfig(path, file.text, _read_settings(file), ())
+
+
+def check_budget(cells: Sequence[Cell], budget_s: float | None) -> None:
+    """Raises BadInput if some cell cannot complete a single run within the budget."""
+    longest = max(cells, key=lambda cell: min_duration_s(cell.experiment), default=None)
+    if longest is None or budget_s is None:
+        return
+    needed_s = min_duration_s(longest.experiment)
+    if budget_s < needed_s:
+        raise BadInput(
+            f"a 'budget' of {durations.format_duration(budget_s)} is too short for one run of {longest.name}, "
+            f"which takes at least {durations.format_duration(needed_s)}"
+        )
+
+
+def _read_settings(file: TomlFile) -> Settings:
+    given = {name: value for name, value in file.content.items() if name not in ("cell", CANARY)}
+    with _errors_at(file):
+        check_names(given, [*SETTINGS, "cell", CANARY], "the top level")
+        return msgspec.convert(given, Settings)
+
+
+def _read_table(table: Mapping[str, Any], used_names: Set[str]) -> tuple[str, dict[str, Any], CellSettings]:
+    """Returns a table's name, its run options and its own settings, without loading anything that they name."""
+    _check_keys(table, [*_OPTION_NAMES, *CELL_SETTINGS], "a cell")
+    options = _normalize_options({key: value for key, value in table.items() if key not in CELL_SETTINGS})
+    name = options.pop("name", None)
+    if name is None:
+        raise BadInput("a cell needs a 'name', which identifies it across nightly runs")
+    if not isinstance(name, str) or not _NAME.fullmatch(name):
+        raise BadInput(f"a cell's 'name' may only have letters, digits, dots, dashes and underscores, not {name!r}")
+    if name in used_names:
+        raise BadInput(f"the 'name' {name!r} is already in use")
+    return name, options, msgspec.convert(table, CellSettings)
+
+
+def _check_keys(table: Mapping[str, Any], allowed: Sequence[str], what: str) -> None:
+    documented_names = [OPTIONS[key].name if key in OPTIONS else key for key in table]
+    check_names(dict.fromkeys(documented_names), allowed, what)
+
+
+def _normalize_options(options: Mapping[str, Any]) -> dict[str, Any]:
+    """Normalizes all options except those, such as `nemesis`, whose lists expand to one cell per item."""
+    return normalize(options) | {key: options[key] for key in (*MATRIX_OPTIONS, PARAM) if key in options}
+
+
+def _expand(
+    name: str, options: Mapping[str, Any], settings: CellSettings, folder: Path, top_level: Settings
+) -> list[Cell]:
+    """Returns the cells of one table, given what `_read_table` has returned."""
+    if settings.experiment is not None:
+        options = _inherit(load_file(str(folder.absolute() / settings.experiment)), options)
+    options = {**options, "expected": [*settings.patterns, *top_level.expected]}
+    build = locate_build(settings.build, options, folder) if settings.build else None
+
+    # Creating a cell checks that its server exists. A server that is still to be built is therefore set afterwards.
+    unbuilt_server = options.pop("server", None) if build else None
+    if settings.explore is None:
+        cells = [*expand_cells(name, options, folder, top_level.seeds)]
+    else:
+        cells = [search_cell(name, options, folder, durations.parse_duration(settings.explore))]
+    if unbuilt_server is not None:
+        server = str(folder / str(unbuilt_server))
+        cells = [replace(cell, experiment=msgspec.structs.replace(cell.experiment, server=server)) for cell in cells]
+
+    if cells[0].experiment.simulated:
+        _check_spelling(settings.patterns, top_level)
+    return [replace(cell, expectation=settings.expectation, build=build) for cell in cells]
+
+
+def _check_spelling(cell_patterns: list[str], top_level: Settings) -> None:
+    # Earlier releases accepted any name in the top-level `expected`, so only its "containing" patterns are checked.
+    containing = [pattern for pattern in top_level.expected if split_pattern(pattern)[1] is not None]
+    for pattern in cell_patterns + containing:
+        if error := misspelling(pattern):
+            raise BadInput(error)
+
+
+def _inherit(experiment: dict[str, Any], options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the options of an experiment file, overridden by those of a table."""
+    # nemesis = ["kill", "pause"] is one test in an experiment, but two in a table. So it becomes [["kill", "pause"]].
+    experiment |= {key: [experiment[key]] for key in MATRIX_OPTIONS if key in experiment}
+    if isinstance(options.get(PARAM), Mapping):
+        inherited = (setting.partition("=") for setting in experiment.pop(PARAM, ()))
+        parameters = {name: value for name, _, value in inherited}
+        options = {**options, PARAM: parameters | options[PARAM]}
+    return override(experiment, options)
+
+
+def _read_canary(file: TomlFile, folder: Path) -> list[Cell]:
+    """Returns the canary's cells. They default to the simulator, which is cheapest and can find every bug."""
+    table = file.content.get(CANARY)
+    if table is None:
+        return []
+    with _errors_at(file, f"[{CANARY}]"):
+        if not isinstance(table, dict) or "bug" not in table:
+            raise BadInput("the canary needs a 'bug' to detect: `raftstorm bugs` lists them")
+        _check_keys(table, [name for name in _OPTION_NAMES if name != "name"], "the canary")
+        options = {"cluster": "sim", **_normalize_options(table)}
+        runs = CANARY_RUNS if is_simulator(options["cluster"]) else REAL_CANARY_RUNS
+        return [*expand_cells(CANARY, options, folder, runs, canary=True)]

@@ -14,11 +14,11 @@ but did not.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from math import inf
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.nightly.bisection import MAX_SEEDS, bisect_failures
@@ -167,16 +167,6 @@ def _build_cells(planned: Sequence[PlannedRun], progress: BatchProgress) -> list
     return [replace(run, source_error=errors.get((run.tested.build, run.source), run.source_error)) for run in planned]
 
 
-def plan_replays(
-    result: NightlyResult, earlier: Sequence[NightlyResult], planned: Sequence[PlannedRun]
-) -> list[PlannedRun]:
-    """Plans runs with the seeds that showed each earlier failure which has not recurred tonight."""
-    seeds = []
-    for period in absent_periods(result, earlier):
-        seeds += _failing_seeds(period, planned)[:MAX_REPLAYS]
-    return [*_runs_for_seeds(seeds, result, planned)]
-
-
 def short_schedules(
     results: Sequence[NightlyResult], planned: Sequence[PlannedRun]
 ) -> list[tuple[PlannedRun, ShortSchedule]]:
@@ -191,33 +181,40 @@ def short_schedules(
     return latest
 
 
-def further_run(template: PlannedRun, finished: Sequence[JournalEntry], planned: Sequence[PlannedRun]) -> PlannedRun:
-    """Returns a run that is numbered after all others of its cell."""
-    number = _last_number(template.cell, finished, planned) + 1
-    return replace(template.variant(str(number)), number=number)
+def further_run(
+    template: PlannedRun, finished: Sequence[JournalEntry], planned: Sequence[PlannedRun], **options: Any
+) -> PlannedRun:
+    """Returns a copy of `template` with these options, numbered after all other runs of its cell."""
+    number = 1 + max(run.number for runs in (finished, planned) for run in runs if run.cell == template.cell)
+    return replace(template.variant(str(number), **options), number=number)
 
 
-def _last_number(cell: str, finished: Sequence[JournalEntry], planned: Sequence[PlannedRun]) -> int:
-    return max(run.number for runs in (finished, planned) for run in runs if run.cell == cell)
+def plan_replays(
+    result: NightlyResult, earlier: Sequence[NightlyResult], planned: Sequence[PlannedRun]
+) -> list[PlannedRun]:
+    """Plans runs with the seeds that showed each earlier failure which has not recurred tonight."""
+    seeds = []
+    for period in absent_periods(result, earlier):
+        seeds += _failing_seeds(period, planned)[:MAX_REPLAYS]
+    return _runs_for_seeds(seeds, result, planned)
 
 
 def plan_confirmations(
     result: NightlyResult, earlier: Sequence[NightlyResult], planned: Sequence[PlannedRun], nightly_seed: int
 ) -> list[PlannedRun]:
-    """Plans the clean runs that each failure still needs, unless it was so rare that they are too many."""
-    needed: Counter[str] = Counter()
+    """Plans the clean runs that would prove each absent failure fixed, in the cell where it failed most often."""
+    runs_by_cell: Counter[str] = Counter()
     for period in absent_periods(result, earlier):
-        cells = Counter(cell for cell, _ in _failing_seeds(period, planned))
-        if cells and period.clean and 0 < period.runs_missing <= MAX_SEEDS:
-            likeliest = max(cells, key=lambda cell: cells[cell])
-            needed[likeliest] = max(needed[likeliest], period.runs_missing)
-    # The count of runs so far makes a resumed session continue with other seeds.
-    seeds = (
-        (cell, seed_of(f"{cell}/confirm/{nightly_seed}/{len(result.runs)}", number, nightly_seed))
-        for cell, count in needed.items()
-        for number in range(count)
-    )
-    return [*_runs_for_seeds(seeds, result, planned)]
+        failures_by_cell = Counter(cell for cell, _ in _failing_seeds(period, planned))
+        is_within_reach = period.clean and 0 < period.runs_missing <= MAX_SEEDS  # a rare failure needs too many
+        if failures_by_cell and is_within_reach:
+            [(cell, _)] = failures_by_cell.most_common(1)
+            runs_by_cell[cell] = max(runs_by_cell[cell], period.runs_missing)
+    seeds = []
+    for cell, count in runs_by_cell.items():
+        salt = f"{cell}/confirm/{nightly_seed}/{len(result.runs)}"  # a resumed session has more runs, so other seeds
+        seeds += [(cell, seed_of(salt, number, nightly_seed)) for number in range(count)]
+    return _runs_for_seeds(seeds, result, planned)
 
 
 def _failing_seeds(period: FailurePeriod, planned: Sequence[PlannedRun]) -> list[tuple[str, int]]:
@@ -231,13 +228,12 @@ def _failing_seeds(period: FailurePeriod, planned: Sequence[PlannedRun]) -> list
 
 def _runs_for_seeds(
     seeds: Iterable[tuple[str, int]], result: NightlyResult, planned: Sequence[PlannedRun]
-) -> Iterator[PlannedRun]:
-    """Yields a run for each cell and seed that has not run yet, numbered after all other runs of its cell."""
+) -> list[PlannedRun]:
+    """Returns a run for each cell and seed that has not run yet."""
     templates = {run.cell: run for run in planned}
-    added: Counter[str] = Counter()
     finished = {(run.cell, run.seed) for run in result.runs}
+    new_runs: list[PlannedRun] = []
     for cell, seed in dict.fromkeys(seeds):
         if (cell, seed) not in finished:
-            added[cell] += 1
-            number = _last_number(cell, result.runs, planned) + added[cell]
-            yield replace(templates[cell].variant(str(number), seed=seed), number=number)
+            new_runs.append(further_run(templates[cell], result.runs, [*planned, *new_runs], seed=seed))
+    return new_runs

@@ -225,9 +225,6 @@ def _system_names(store: RunStore, nightly: Sequence[NightlyResult]) -> dict[str
         return display_names([*index.system_names(), *tested])
 
 
-# The pages for nightly results: a grid of cells by date, and each result's summary and runs.
-
-
 def nightly_list(request: Request) -> Response:
     store: RunStore = request.app.state.store
     newest = store.nightly_results()[-MAX_RESULTS:]

@@ -35,12 +35,18 @@ from raftstorm.results.analysis.failure_signature import (
     severity,
 )
 from raftstorm.results.analysis.triggers import NO_FAULT
-from raftstorm.results.nightly.fix_detection import FailurePeriod, distinct_runs, latest_period
+from raftstorm.results.nightly.fix_detection import (
+    FailurePeriod,
+    distinct_runs,
+    known_versions,
+    latest_period,
+    runs_of_new_versions,
+)
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression, confirmed_regressions
 from raftstorm.results.nightly.reproductions import expected_groups
-from raftstorm.results.nightly.versions import version_key, version_keys
+from raftstorm.results.nightly.versions import version_key
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import display_names
 
@@ -215,7 +221,7 @@ def _current_failure(
     current: NightlyResult,
     earlier: Sequence[NightlyResult],
     past_runs: Sequence[JournalEntry],
-    expected: bool,
+    is_expected: bool,
 ) -> CurrentFailure:
     relevant_past = [run for run in past_runs if run.could_show(group)]
     failing = _failing_runs(group, current.conclusive)
@@ -225,12 +231,13 @@ def _current_failure(
     seen, total = _count_failing_runs(group, [run for run in current.conclusive if run.cell in cells])
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
-    status, first = _classify(group, failing, _comparable_nights(current, earlier), relevant_past)
+    period = latest_period(group, _comparable_nights(current, earlier))
+    status, first = _classify(group, failing, period, relevant_past)
     failure = CurrentFailure(
-        status=Status.KNOWN if expected else status,
+        status=Status.KNOWN if is_expected else status,
         failure=group.primary,
         evidence=group.evidence,
-        expected=expected,
+        expected=is_expected,
         cells=cells,
         seen=seen,
         of=total,
@@ -319,21 +326,21 @@ def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
 def _classify(
     group: FailureGroup,
     failing: Sequence[JournalEntry],
-    nights: Sequence[Sequence[JournalEntry]],
+    period: FailurePeriod | None,
     past_runs: Sequence[JournalEntry],
 ) -> tuple[Status, JournalEntry]:
     """Returns the status of a failure and the run in which it appeared.
 
-    `failing` has the current runs that show it, and `nights` the runs of each earlier result."""
-    first = next((run for run in past_runs if run.shows(group)), None)
+    `failing` has tonight's runs that show it. `period` is its record before tonight, in the cells that still run."""
+    past_failing = [run for run in past_runs if run.shows(group)]
+    if not past_failing:
+        return _classify_first_occurrence(failing, past_runs)
     past_circumstances = _circumstances(group, past_runs)
     always_needed_fault = past_circumstances and NO_FAULT not in past_circumstances
-    # The same symptom without any fault is another bug.
-    is_new_without_fault = always_needed_fault and NO_FAULT in _circumstances(group, failing)
-    if first is None or is_new_without_fault:
+    if always_needed_fault and NO_FAULT in _circumstances(group, failing):  # without a fault, it is another bug
         return _classify_first_occurrence(failing, past_runs)
-    if (period := latest_period(group, nights)) is None:  # it occurred in cells that no longer run
-        return Status.KNOWN, first
+    if period is None:
+        return Status.KNOWN, past_failing[0]
     returned = period.returns_in(failing)
     return (Status.BACK, returned[0]) if returned else (Status.KNOWN, period.failing[0])
 
@@ -346,10 +353,8 @@ def _classify_first_occurrence(
     baseline = [run for run in past_runs if run.cell in cells]
     if not baseline:
         return Status.FOUND, failing[0]
-    old_versions = version_keys(baseline) - {None}  # None is the key of an unknown version
-    with_version = [run for run in failing if version_key(run.tested) is not None]
-    changed = [run for run in with_version if version_key(run.tested) not in old_versions]
-    return (Status.NEW, changed[0]) if changed and old_versions else (Status.RARE, failing[0])
+    changed = runs_of_new_versions(failing, baseline)
+    return (Status.NEW, changed[0]) if changed and known_versions(baseline) else (Status.RARE, failing[0])
 
 
 def _previous_revision(first: JournalEntry, past_runs: Sequence[JournalEntry]) -> Revision | None:
@@ -404,14 +409,13 @@ def _is_about(step: Bisection, group: FailureGroup) -> bool:
 
 def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> Bisection | None:
     """Returns the last step of a failure's bisection, unless the failure has been fixed since and has come back."""
-    for result in reversed(results):
-        for step in reversed(result.bisections):
-            if _is_about(step, group):
-                period = latest_period(group, [each.conclusive for each in results])
-                bisected_run = next((run for run in result.runs if run.shows(group)), None)
-                is_of_latest_period = period is not None and bisected_run in period.affected
-                return step if is_of_latest_period else None
-    return None
+    steps = [(night, step) for night in results for step in night.bisections if _is_about(step, group)]
+    if not steps:
+        return None
+    night, last_step = steps[-1]
+    bisected_run = next((run for run in night.runs if run.shows(group)), None)
+    period = latest_period(group, [result.conclusive for result in results])
+    return last_step if period is not None and bisected_run in period.affected else None
 
 
 def merge_by_first_bad_commit(
@@ -430,13 +434,13 @@ def merge_by_first_bad_commit(
 
 
 def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:
-    """A violated invariant is the best name, and a stall the worst. The order of bisection keeps the name stable."""
+    """Names the result after a violated invariant if possible, and after a stall only as a last resort."""
     if len(groups) == 1:
         return groups[0]
 
     def best_first(group: FailureGroup) -> tuple[bool, bool, int]:
         violates_invariant = bool(group.primary.rule)
         first_step = next(index for index, step in enumerate(steps) if _is_about(step, group))
-        return not violates_invariant, is_stall(group.primary), first_step
+        return not violates_invariant, is_stall(group.primary), first_step  # the last keeps the name stable
 
     return combine_groups(sorted(groups, key=best_first))

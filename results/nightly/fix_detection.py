@@ -101,13 +101,11 @@ class FailurePeriod:
         fix, they passed by chance, and there was no fix. An unknown version may be one of those."""
         if self.runs_missing:  # it has not counted as fixed
             return []
-        clean_versions = _known_versions(self.clean)
-        with_version = [run for run in failing if version_key(run.tested) is not None]
-        return [run for run in with_version if version_key(run.tested) not in clean_versions]
+        return runs_of_new_versions(failing, self.clean)
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
         """Adds runs without the failure. A run of a version that has shown the failure is no evidence of a fix."""
-        failing_versions = _known_versions(self.failing)
+        failing_versions = known_versions(self.failing)
         for run in runs:
             if version_key(run.tested) in failing_versions and not self.fails_every_run:
                 self.affected.append(run)
@@ -115,8 +113,13 @@ class FailurePeriod:
                 self.clean.append(run)
 
 
-def _known_versions(runs: Sequence[JournalEntry]) -> Collection[Hashable]:
+def known_versions(runs: Sequence[JournalEntry]) -> Collection[Hashable]:
     return version_keys(runs) - {None}  # None is the key of an unknown version
+
+
+def runs_of_new_versions(runs: Iterable[JournalEntry], earlier: Sequence[JournalEntry]) -> list[JournalEntry]:
+    old_or_unknown = {*version_keys(earlier), None}
+    return [run for run in runs if version_key(run.tested) not in old_or_unknown]
 
 
 def latest_period(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]]) -> FailurePeriod | None:
@@ -131,7 +134,7 @@ def latest_period(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]])
             if period is not None:
                 period.add_clean_night(runs)
         elif period is None:  # the first occurrence, which earlier runs of the same versions missed by chance
-            versions = _known_versions(failing)
+            versions = known_versions(failing)
             same_versions = [run for run in earlier if version_key(run.tested) in versions]
             period = FailurePeriod(group, [*same_versions, *runs])
         elif period.returns_in(failing):  # it is back after a fix

@@ -127,10 +127,8 @@ def _append_to_job_summary(markdown: bytes) -> None:
         raise StoreError(f"{path} (from ${STEP_SUMMARY}) cannot be written: {error.strerror}.") from error
 
 
-# Renders summary.md, which CI systems show on the page of a job, and the text of an issue for each failure.
-
-
 def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
+    """Renders summary.md, which CI systems show on the page of a job."""
     blocks = [f"## raftstorm nightly: {text_summary.headline(result, comparison)}", f"{format_counts(result.runs)}."]
     if gaps := result.coverage_gaps():
         blocks.append(f"**Not fully checked:** {_escape('; '.join(gaps))}.")
