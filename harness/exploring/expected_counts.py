@@ -75,9 +75,10 @@ def _covered_failures(outcomes: Sequence[Outcome], pattern: str, system: str) ->
 
 def _covered_findings(outcome: Outcome, pattern: str) -> list[Finding]:
     """Returns the first symptom of each failure that a pattern has covered in a run, the last failure first."""
-    # The symptoms of one failure have the same `group`. Going backwards, each overwrites the later ones.
-    first_symptoms = {finding.group: finding for finding in reversed(outcome.expected)}
-    return [finding for finding in first_symptoms.values() if finding.expected == pattern]
+    first_symptoms: dict[int, Finding] = {}
+    for finding in outcome.expected:
+        first_symptoms.setdefault(finding.group, finding)  # the symptoms of one failure have the same group
+    return [finding for finding in reversed(first_symptoms.values()) if finding.expected == pattern]
 
 
 def _key_of(finding: Finding, pattern: str, system: str) -> _FailureKey:

@@ -4,7 +4,8 @@
     moment   when the watched node reaches a crash point, logs a line or changes its role (items.py)
     strike   an action, and its *victim*: the watched node, the leader, the others, or all
 
-A `TriggeredStrike` has all three parts. An `ImmediateStrike` waits for no moment.
+A `TriggeredStrike` has all three parts. An `ImmediateStrike` waits for no moment. Each becomes a list of steps: faults,
+their healing, conditions to wait for, and seconds to sleep. A state supplies the steps `before` and `after` the strike.
 
 Every episode belongs to a *family*, and the families share a search's time equally (planner.py). Simple strikes are
 spread over many families, and so get most of the time. Unlikely combinations share a few, the COINCIDENCES.
@@ -242,17 +243,21 @@ class TriggeredStrike(NamedTuple):
         return f"{verb} {victims[self.victim]} when {self.state.subject} {event}"
 
     def episode(self, context: RunContext) -> Episode:
-        steps = self._strike_once(context)
-        if self.moment.replaces_a_file:
-            steps *= REPLACEMENT_STRIKES
-        elif self._is_between_service_calls:
-            strike_and_recover: list[Step] = [*steps, context.timing.served, SETTLE_S]
-            steps = strike_and_recover * (REQUEST_STRIKES - 1) + steps
-        elif self.moment is ANY_WRITE:
-            steps = self._strike_under_low_load(context)  # it builds all of its strikes anew
         this_strike = f"{self.action} when a node {_describe(self.moment)}"
         any_strike = f"any strike when a node {_describe(self.moment, with_unsynced=False)}"
+        steps = self._steps(context)
         return Episode(self.family, self.name, steps, self.choices, strike_labels=(this_strike, any_strike))
+
+    def _steps(self, context: RunContext) -> list[Step]:
+        if self.moment is ANY_WRITE:
+            return self._strike_under_low_load(context)
+        once = self._strike_once(context)
+        if self.moment.replaces_a_file:
+            return once * REPLACEMENT_STRIKES
+        if self._is_between_service_calls:
+            with_recovery: list[Step] = [*once, context.timing.served, SETTLE_S]
+            return with_recovery * (REQUEST_STRIKES - 1) + once
+        return once
 
     def _strike_under_low_load(self, context: RunContext) -> list[Step]:
         """Strikes several requests under a very low load, so that no other request or compaction hides the damage."""

@@ -1,7 +1,8 @@
 """Plans each run of a search on real nodes, and pauses the runs when a failure is due to be reduced.
 
 A run's plan has its episodes (planner.py) and its *choices*, which are the options that the search sets for it
-(run_options.py). The first run is a *calibration*, which only measures how long a failover takes (timing.py).
+(run_options.py). The first run is a *calibration*, which only measures how long a failover takes (timing.py). It has
+full load and fast links, and avoids no known failure. An application has no failover, and plays ordinary episodes.
 """
 
 from __future__ import annotations
@@ -135,8 +136,16 @@ class RealStrategy:
             self._space, _ = read_space({**self._space.options, "services": services})
         context, choices = self._choose_options(number, services, stream(seed, "search"))
         context, planner = self._create_planner(context, number, setting_names(choices["param"]))
-        episodes, limit_s, episode_choices = self._choose_episodes(context, planner, number)
-        choices |= episode_choices
+
+        wait_s = calibration_s(observed(self._outcomes))  # None once the calibration is over
+        episodes = _calibration(context, wait_s) if wait_s and not context.is_application else []
+        if wait_s and episodes:
+            limit_s = wait_s + 10.0
+            choices |= {"time-limit": limit_s} | self._unless_given({"final-restart": False})
+        else:
+            episodes, limit_s = self._plan(planner, context.timing, is_short=number < EARLY_RUNS)
+            choices |= self._unless_given({"time-limit": limit_s})
+
         script = _compile(episodes, context, limit_s, number)
         choices |= self._workloads_and_shapes(episodes, context)
         choices["nemesis"] = list(script.kinds or self._space.kinds)
@@ -184,19 +193,6 @@ class RealStrategy:
             if planner.has_episodes() or not self._space.kinds:
                 return restricted, planner
         return context, Planner(context, runs, changed, is_early=is_early)
-
-    def _choose_episodes(
-        self, context: RunContext, planner: Planner, number: int
-    ) -> tuple[list[Episode], float, dict[str, Any]]:
-        """Returns a run's episodes, its time limit, and the choices that they call for."""
-        wait_s = calibration_s(observed(self._outcomes))
-        if wait_s and not context.is_application:  # an application has no failover to measure
-            failovers = _calibration(context, wait_s)
-            if failovers:
-                limit_s = wait_s + 10.0
-                return failovers, limit_s, {"time-limit": limit_s} | self._unless_given({"final-restart": False})
-        episodes, limit_s = self._plan(planner, context.timing, is_short=number < EARLY_RUNS)
-        return episodes, limit_s, self._unless_given({"time-limit": limit_s})
 
     def _plan(self, planner: Planner, timing: Timing, *, is_short: bool) -> tuple[list[Episode], float]:
         """Returns the episodes of a run, and its time limit."""

@@ -284,6 +284,8 @@ class RealShrinker:
                 return index
         return None
 
+    # Choosing the result
+
     def _final_choice(self) -> FaultSelection:
         """Returns the smallest candidate that is reliable, or else the one that failed most often."""
         candidates = [self._smallest, *self._measurement_trials]
@@ -311,6 +313,8 @@ class RealShrinker:
 
     def _schedule(self, candidate: FaultSelection) -> Schedule:
         return schedule_of(candidate, self.recording)
+
+    # Running trials
 
     def _accept(self, candidate: FaultSelection) -> None:
         self._accepted.append(candidate)
@@ -393,6 +397,8 @@ class RealShrinker:
 
     def _path_of(self, number: int) -> Path:
         return self.folder / f"trial-{number}"
+
+    # The time limit
 
     def _measurement_s(self, candidate: FaultSelection) -> float:
         return ceil(self.measured_runs / self.runner.jobs) * self._trial_duration_s(candidate)
