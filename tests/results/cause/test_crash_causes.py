@@ -1,0 +1,70 @@
+"""Which crash, fault and log line the cause of a node's failure names."""
+
+import pytest
+
+from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
+from raftstorm.results.storage.claims import cause
+from tests.results.cause.short_runs import (
+    END,
+    anomaly,
+    hit,
+    log,
+    op,
+    run,
+    text_of,
+    unconfirmed,
+    with_result,
+)
+from tests.results.cause.story import MS
+
+KILL = hit("kill", 3000, 3500, "n1")
+
+
+def crash(node, time, **details):
+    return anomaly("node-failed", node=node, time=time * MS, **details)
+
+
+def explain(evidence, *crashes):
+    return crash_cause(cause("crash", [], range(len(crashes))), crashes, evidence)
+
+
+@pytest.mark.parametrize(("details", "order"), [({}, (1, 0)), ({"exit_code": 1}, (0, 1))])
+def test_the_first_exit_is_explained_or_else_the_first_logged_failure(details, order):
+    assert explain(run(), crash("n1", 6000, **details), crash("n2", 5000)).anomalies == order
+
+
+@pytest.mark.parametrize(("error", "rest"), [("bad index", ". n2 failed with the same error"), ("", "")])
+def test_other_nodes_are_named_if_they_share_a_known_error(error, rest):
+    found = explain(run(), crash("n1", 5000, error=error), crash("n2", 6000, error=error))
+    assert text_of(found.claims[1:]) == rest
+
+
+@pytest.mark.parametrize(("error", "quoted"), [("bad index", ["cannot read 7.wal"]), ("cannot read 7.wal", [])])
+def test_a_warning_about_a_damaged_file_is_quoted_unless_the_crash_repeats_it(error, quoted):
+    damage = with_result(hit("disk", 3000, 3500, "n1"), evidence={"n1": {"file": "7.wal"}})
+    evidence = run(op(1000, "read", 1), damage, logs={"n1": log((4000, "WARN cannot read 7.wal"))})
+    found = explain(evidence, crash("n1", 5000, error=error))
+    assert found.claims[0].text == "At 3.0 s, n1 had its files damaged, and 7.wal was damaged"
+    assert [line.text for line in found.log_lines] == quoted
+
+
+@pytest.mark.parametrize(
+    ("faults", "details", "sentence"),
+    [
+        ([KILL, hit("kill", 6000, 6500, "n1")], {}, "At 6.0 s, n1 was stopped"),
+        ([KILL, hit("kill", 6000, 6500, "n1")], {"time": 5000 * MS}, "At 3.0 s, n1 was stopped"),
+        ([KILL, unconfirmed(hit("kill", 6000, 6500, "n1"))], {}, "At 3.0 s, n1 was stopped"),
+        ([KILL, hit("pause", 6000, 6500, "n1")], {}, "At 3.0 s, n1 was stopped"),
+        ([hit("pause", 6000, 6500, "n1")], {}, "At 6.0 s, n1 was paused until 6.5 s"),
+    ],
+)
+def test_an_outage_follows_the_last_fault_and_preferably_a_confirmed_crash(faults, details, sentence):
+    found = outage_cause(0, anomaly("stuck-node", node="n1", **details), run(op(1000, "read", 1), *faults))
+    assert found.text == f"n1 last served a request at 1.0 s. {sentence}"
+
+
+@pytest.mark.parametrize(("until", "rest"), [(7000, ", and then kept logging: no space"), (END, "")])
+def test_an_error_is_quoted_if_it_lasted_as_long_as_the_outage(until, rest):
+    evidence = run(KILL, logs={"n1": log(*((time, "ERROR no space") for time in (4000, 5000, 6000)))})
+    found = outage_cause(0, anomaly("stuck-node", node="n1", until=until * MS), evidence)
+    assert found.text == f"n1 had served no request. At 3.0 s, n1 was stopped{rest}"

@@ -1,0 +1,92 @@
+"""The fault and the log line by which a stall is explained."""
+
+import pytest
+
+from raftstorm.results.analysis.cause.stalled_work import logged_reason, stall_cause
+from tests.results.cause.short_runs import (
+    APPLICATION,
+    END,
+    anomaly,
+    final_restart,
+    hit,
+    log,
+    op,
+    run,
+    text_of,
+    unconfirmed,
+)
+from tests.results.cause.story import MS
+
+KILL = hit("kill", 4000, 6000, "n4")
+KILLED = "At 4.0 s, n4 was stopped"
+TRACEBACK = '\nTraceback (most recent call last):\n  File "worker.py", line 1\nKeyError: 7'
+
+
+def explain(*events, stopped=5000, logs=None, **details):
+    evidence = run(*events, logs=logs, topology=APPLICATION)
+    return stall_cause(0, anomaly("stalled", evidence.operations, time=stopped * MS, **details), evidence)
+
+
+@pytest.mark.parametrize(
+    ("events", "text"),
+    [
+        ([], "not known: no fault preceded it"),
+        ([hit("kill", 9000, 9500, "n4")], "not known: no fault preceded it"),
+        # The period reaches to the oldest waiting request.
+        ([hit("kill", 9000, 9500, "n4"), op(8000, "add", 1)], "At 9.0 s, n4 was stopped"),
+        ([hit("kill", 1000, 1500, "n3"), hit("kill", 2000, 2500, "n4")], "At 2.0 s, n4 was stopped"),
+        ([KILL, hit("kill", 6500, 7000, "n3")], KILLED),
+        ([hit("cpu", 3000, 5500, "n3"), KILL], KILLED),
+        (
+            [hit("reset", 3000, 5500, "n3", every_s=1), hit("cpu", 2000, 5500, "n4")],
+            "At 3.0 s, n3 was under the fault reset until 5.5 s",
+        ),
+        ([unconfirmed(hit("kill", 3000, 7000, "n3")), KILL], KILLED),
+        ([hit("pause", 3000, 5500), KILL], KILLED),
+        # A node that was down when the fault ended is named too.
+        ([KILL, hit("kill", 5500, 7000, "n3")], f"{KILLED}, and n3 was stopped at 5.5 s"),
+        ([KILL, hit("cpu", 5500, 7000, "n3")], KILLED),
+        ([KILL, final_restart(6020)], KILLED),
+    ],
+)
+def test_a_stall_is_explained_by_the_fault_at_which_it_began(events, text):
+    assert explain(*events).text == text
+
+
+def test_only_its_own_faults_and_errors_explain_a_stalled_replica():
+    logs = {"n2": log((7000, "ERROR cannot apply")), "n3": log((6000, "ERROR job failed"))}
+    found = explain(hit("kill", 3000, 9000, "n4"), hit("kill", 4000, 6000, "n1", "n2"), node="n2", logs=logs)
+    assert found.text == "At 4.0 s, n2 was stopped, like n1. n2 logged: cannot apply"
+    assert found.circumstance == "stalled"
+
+
+@pytest.mark.parametrize(
+    ("stopped", "logged", "is_quoted"),
+    [(7500, 3500, False), (7500, 4500, True), (12_000, 4500, False), (12_000, 11_000, True), (7500, 16_000, False)],
+)
+def test_an_error_counts_from_the_fault_or_from_just_before_a_later_stall(stopped, logged, is_quoted):
+    found = explain(KILL, stopped=stopped, until=15_000 * MS, logs={"n3": log((logged, "ERROR job failed"))})
+    assert found.text == (f"{KILLED}. n3 logged: job failed" if is_quoted else KILLED)
+
+
+@pytest.mark.parametrize(
+    ("node", "messages", "text"),
+    [
+        ("n3", ["ERROR first", "ERROR second"], ". n3 logged: first"),
+        ("n3", ["ERROR job failed", "INFO retrying", "INFO waiting"], ". n3 logged: job failed"),
+        ("n3", ["WARN retrying after an error", "ERROR gave up"], ". n3 logged: gave up"),
+        ("n3", ["ERROR connection refused", "ERROR gave up"], ". n3 logged: gave up"),
+        ("n3", [f"ERROR job failed{TRACEBACK}"], ". n3 logged: job failed (KeyError: 7)"),
+        ("n3", ["INFO started", "INFO waiting\nwithout a timestamp"], ". n3 last logged: waiting"),
+        ("n1", ["ERROR in a front end"], ""),
+        ("n4", ["ERROR in the database"], ""),
+    ],
+)
+def test_the_first_error_of_a_worker_is_quoted_or_else_its_last_line(node, messages, text):
+    evidence = run(topology=APPLICATION, logs={node: log(*enumerate(messages, 5000))})
+    assert text_of(logged_reason(0, END * MS, None, evidence)) == text
+
+
+def test_the_last_line_of_one_of_several_workers_is_not_quoted():
+    topology = [*APPLICATION, {"name": "n5", "role": "worker", "calls": ["db"]}]
+    assert logged_reason(0, END * MS, None, run(topology=topology, logs={"n3": log((5000, "INFO waiting"))})) == []
