@@ -47,7 +47,8 @@ def test_only_an_invalid_verdict_has_a_cause():
 def test_each_failure_lists_its_own_anomalies():
     anomalies = [{"kind": kind, "checker": "c"} for kind in ("lost", "duplicated", "lost")]
     failures = with_failures({"verdict": "invalid", "anomalies": anomalies})["failures"]
-    assert sorted(failure["anomalies"] for failure in failures) == [[0, 2], [1]]
+    positions = {failure["id"].rpartition(":")[2]: failure["anomalies"] for failure in failures}
+    assert positions == {"lost": [0, 2], "duplicated": [1]}
 
 
 @pytest.mark.parametrize(("kind", "details"), [("lost-write", {"returned_ns": 3010 * MS}), ("stale-read", {})])
