@@ -36,7 +36,7 @@ DISK_ERRORS: Final = {
     "sync-fails": "got EIO from its syncs {until}",
 }
 """The shapes of disk fault that keep a server from storing something."""
-_DISK_EFFECTS: Final = DISK_ERRORS | {"stall": "had its disk stalled {until}"}
+_DISK_EFFECTS: Final = DISK_ERRORS | {"stall": "had its disk stalled {until}", "slow": "had a slow disk {until}"}
 _IMPAIRMENTS: Final = {
     "loss": "dropped",
     "duplicate": "duplicated",

@@ -44,7 +44,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_about_indexes,
     is_final_check,
 )
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, servers_of
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, not_known, servers_of
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time, is_delete, operation_claim
@@ -399,15 +399,10 @@ def _cause_from_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
     deleted = []
     if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
         deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
-    claims = explanation(suspects, shard, MAX_SENTENCES - len(deleted)) or [_not_known(suspects, evidence)]
+    claims = explanation(suspects, shard, MAX_SENTENCES - len(deleted))
+    if not claims:
+        claims = [not_known(suspects.end_ns or evidence.end_ns, evidence)]
     return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, shard) if miss else [])])
-
-
-def _not_known(suspects: Suspects, evidence: Evidence) -> Claim:
-    end_ns = suspects.end_ns or evidence.end_ns
-    if all(fault.requested_ns > end_ns for fault in evidence.disruptions):
-        return Claim(text="not known: no fault had been injected", fact=NOT_KNOWN, until=end_ns)
-    return Claim(text="not known: shrink the run to see which faults it needs", fact=NOT_KNOWN)
 
 
 def _with_context_of_clearest(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:

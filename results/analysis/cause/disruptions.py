@@ -14,7 +14,7 @@ from raftstorm.checkers.history import Operation
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation, cut_links
-from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.claims import NOT_KNOWN, Claim
 
 NEAR_NS: Final = 2_000_000_000
 """Events at most this far apart are considered related."""
@@ -120,6 +120,12 @@ def fault_claim(text: str, fault: Fault, evidence: Evidence, node: str | None = 
 def no_fault(begin: int, end: int, evidence: Evidence) -> list[Claim]:
     claim = Claim(text=". No fault was active", fact="no-fault", time=max(begin, 0), until=end)
     return [] if evidence.during(begin, end) else [claim]
+
+
+def not_known(failed_ns: int, evidence: Evidence) -> Claim:
+    if all(fault.requested_ns > failed_ns for fault in evidence.disruptions):
+        return Claim(text="not known: no fault had been injected", fact=NOT_KNOWN, until=failed_ns)
+    return Claim(text="not known: shrink the run to see which faults it needs", fact=NOT_KNOWN)
 
 
 def last_leaders(time: int, evidence: Evidence) -> list[Leadership]:

@@ -99,7 +99,7 @@ class _FaultAttribution:
         """Returns all faults that may have led to the anomaly."""
         evidence = self._evidence
         if self._cause is not None and self._anomaly.kind == STALLED:
-            return cited_faults(self._cause.claims, evidence)
+            return cited_faults(self._cause.claims, evidence) or _faults_during(0, self._end_ns, evidence)
         if is_application(evidence):
             request = follow_request(self._anomaly.kind, self._operations, evidence)
             if request:

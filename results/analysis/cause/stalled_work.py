@@ -18,14 +18,14 @@ from msgspec.structs import replace
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.cause.account import fault_event
-from raftstorm.results.analysis.cause.disruptions import crash_effect, interrupts, victims
+from raftstorm.results.analysis.cause.disruptions import crash_effect, interrupts, not_known, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.interrupted_requests import main_victim
 from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, log_message
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.lines import WARNING, Line
-from raftstorm.results.storage.claims import NOT_KNOWN, UNKNOWN, Cause, Claim, cause
+from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import mappings, plain, whole
 
@@ -108,7 +108,7 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
     replica = node if isinstance(node, str) else None  # None if it is an application's work that stalled
     fault = _stopping_fault(stopped_ns, anomaly.operations, replica, evidence)
     if fault is None:
-        return cause(UNKNOWN, [Claim(text="not known: no fault preceded it", fact=NOT_KNOWN)], [position])
+        return cause(UNKNOWN, [not_known(stopped_ns, evidence)], [position])
 
     event = fault_event(fault, replica or main_victim(fault), evidence)
     claims = [replace(event, text=event.as_sentence())]

@@ -25,7 +25,7 @@ def describe(*events):
     ("kind", "details", "text"),
     [
         ("disk", {"shape": "full"}, "had a full disk until 2.0 s"),
-        ("disk", {"shape": "slow"}, "was under the fault slow until 2.0 s"),
+        ("disk", {"shape": "slow"}, "had a slow disk until 2.0 s"),
         ("cpu", {"shape": "full"}, "was under the fault full until 2.0 s"),
         ("clock", {"offset_s": -0.5}, "had its clock 500 ms behind until 2.0 s"),
         ("cpu", {"offset_s": 1, "delay_s": 1}, "was under the fault cpu until 2.0 s"),

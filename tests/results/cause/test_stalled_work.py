@@ -2,7 +2,9 @@
 
 import pytest
 
+from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.stalled_work import logged_reason, stall_cause
+from raftstorm.results.analysis.cause.verdict_json import with_causes
 from tests.results.cause.short_runs import (
     APPLICATION,
     END,
@@ -30,8 +32,8 @@ def explain(*events, stopped=5000, logs=None, **details):
 @pytest.mark.parametrize(
     ("events", "text"),
     [
-        ([], "not known: no fault preceded it"),
-        ([hit("kill", 9000, 9500, "n4")], "not known: no fault preceded it"),
+        ([], "not known: no fault had been injected"),
+        ([hit("kill", 9000, 9500, "n4")], "not known: no fault had been injected"),
         # The period reaches to the oldest waiting request.
         ([hit("kill", 9000, 9500, "n4"), op(8000, "add", 1)], "At 9.0 s, n4 was stopped"),
         ([hit("kill", 1000, 1500, "n3"), hit("kill", 2000, 2500, "n4")], "At 2.0 s, n4 was stopped"),
@@ -51,6 +53,15 @@ def explain(*events, stopped=5000, logs=None, **details):
 )
 def test_a_stall_is_explained_by_the_fault_at_which_it_began(events, text):
     assert explain(*events).text == text
+
+
+@pytest.mark.parametrize(("kill", "details"), [(KILL, {"node": "n2"}), (unconfirmed(KILL), {})])
+def test_a_fault_that_does_not_explain_a_stall_is_not_denied(kill, details):
+    evidence = run(kill)
+    stall = {"kind": "stalled", "details": {"time": 5000 * MS, **details}}
+    verdict = with_circumstances(with_causes({"verdict": "invalid", "anomalies": [stall]}, evidence), evidence)
+    assert verdict["cause"]["text"] == "not known: shrink the run to see which faults it needs"
+    assert "kill" in verdict["anomalies"][0]["details"]["after"]
 
 
 def test_only_its_own_faults_and_errors_explain_a_stalled_replica():
