@@ -33,17 +33,16 @@ REPLICA_WEIGHT: Final = 2
 @dataclass(frozen=True)
 class ByRole(KindWrapper):
     topology: Topology
-    chosen: tuple[str, ...] = ()
-    """The roles that random faults target. An empty name, or none at all, stands for the whole cluster."""
+    named_roles: tuple[str, ...]
+    """The roles that `--nemesis` names for this kind, such as "etcd" in "kill@etcd"."""
+    only_named_roles: bool
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:
         """The variants of random faults."""
-        chosen_roles = [role for role in self.chosen if role]
-        targets_whole_cluster = not self.chosen or "" in self.chosen
-        if not targets_whole_cluster:
-            return self._variants_in(chosen_roles)
-        return self._replica_variants() | self._variants_in([*chosen_roles, *self._default_roles()])
+        if self.only_named_roles:
+            return self._variants_in(self.named_roles)
+        return self._replica_variants() | self._variants_in([*self.named_roles, *self._default_roles()])
 
     def _replica_variants(self) -> dict[str, Variant]:
         if self._lacks_disks(self._cluster.replicas):
@@ -114,12 +113,13 @@ def by_role(
 
     Raises BadInput if one of them names a role that does not exist, or that its kind cannot target."""
     roles = list(dict.fromkeys(node.role for node in topology or ()))
-    chosen: defaultdict[str, list[str]] = defaultdict(list)  # the roles of each kind, as for `ByRole.chosen`
+    roles_by_kind: dict[str, list[str]] = defaultdict(list)
     for entry in requested:
-        name, separator, role = entry.partition(IN_ROLE)
-        chosen[name].append(role)
-        if separator and role not in roles:
-            raise plugins.unknown("role", role, roles)
+        if IN_ROLE in entry:
+            name, _, role = entry.partition(IN_ROLE)
+            if role not in roles:
+                raise plugins.unknown("role", role, roles)
+            roles_by_kind[name].append(role)
     if topology is not None and topology.sidecars:
         kinds = {  # a schedule may name a sidecar in a kill, a shutdown or a pause, even if there is only one role
             name: replace(kind, sidecars=topology.sidecars) if isinstance(kind, ProcessFault) else kind
@@ -127,9 +127,13 @@ def by_role(
         }
     if topology is None or len(roles) == 1:
         return dict(kinds)
-    for name, chosen_roles in chosen.items():
-        for role in chosen_roles:
-            if role and not ByRole(kinds[name], topology, (role,)).variants:
+    wrapped: dict[str, FaultKind] = {}
+    for name, kind in kinds.items():
+        named_roles = tuple(roles_by_kind[name])
+        for role in named_roles:
+            if not ByRole(kind, topology, (role,), only_named_roles=True).variants:
                 entry = f"{name}{IN_ROLE}{role}"
                 raise BadInput(f"{name} faults cannot target the role {role}: remove {entry} from --nemesis.")
-    return {name: ByRole(kind, topology, tuple(chosen[name])) for name, kind in kinds.items()}
+        only_named_roles = bool(named_roles) and name not in requested  # "kill@etcd" without a plain "kill"
+        wrapped[name] = ByRole(kind, topology, named_roles, only_named_roles)
+    return wrapped

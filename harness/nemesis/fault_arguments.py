@@ -3,8 +3,12 @@
 `FaultKind.from_schedule` receives the details as they appear in a schedule file. These helpers give all kinds the same
 error messages: a BadInput without a final period, to which the caller adds the position in the file.
 
-A list of nodes may hold names ("n1"), Raft roles ("leader", "follower-1"), and the roles of a topology ("etcd"), which
-the code calls tiers. A Raft role can be limited to a tier or a replication group, as in "leader@shard-1".
+A list of nodes may hold:
+
+    "n1"                    a node's name
+    "etcd"                  a *tier*: all nodes with this role in the topology
+    "leader", "follower-1"  a *Raft role*
+    "leader@shard-1"        a Raft role with a *scope*, which is a tier or a replication group
 """
 
 from __future__ import annotations
@@ -25,7 +29,6 @@ FOLLOWER: Final = "follower-"
 KEY: Final = "key:"
 """Names a replication group by one of its keys, as in "leader@key:x"."""
 _RAFT_ROLE: Final = re.compile(rf"({LEADER}|{FOLLOWER}[1-9]\d*)(?:@(.+))?")
-"""Matches a Raft role and its scope, which is the tier or the replication group after the "@"."""
 EXACT: Final = "exact"
 """The variant that the history records for exact faults."""
 AFTER_EFFECTS: Final = "after_effects"
@@ -90,11 +93,11 @@ def node_list(value: Any, name: str, view: ClusterView) -> tuple[str, ...]:
             raise BadInput(f"there is no node {node!r}: the nodes are {', '.join(view.nodes)}{tiers}")
     if len(set(value)) < len(value):
         raise BadInput(f"{name!r} names a node twice")
-    named = tuple(node for word in value for node in _resolve(word, view))
-    has_whole_tier = len(named) > len(value)  # that may overlap with the other entries
-    if len(set(named)) < len(named) and not has_whole_tier:
+    resolved = [_resolve(word, view) for word in value]
+    has_whole_tier = any(len(nodes) > 1 for nodes in resolved)  # a tier may overlap with the other entries
+    if len(set(resolved)) < len(resolved) and not has_whole_tier:
         raise NoTarget(f"{name!r} names the same node both by name and by role")
-    return tuple(dict.fromkeys(named))
+    return tuple(dict.fromkeys(node for nodes in resolved for node in nodes))
 
 
 def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:
@@ -104,18 +107,17 @@ def _resolve(word: str, view: ClusterView) -> tuple[str, ...]:
     raft_role, _, scope = word.partition("@")
     if word in view.tiers and raft_role not in roles(view.replicas):
         return view.tiers[word]
-    return _nodes_with_role(raft_role, _view_of_scope(scope, view))
+    if is_tier(scope, view):
+        return _nodes_with_role(raft_role, _view_of_tier(scope, view))
+    of_group = select_group(scope, view) if scope else view
+    return _nodes_with_role(raft_role, of_group.members_only())
 
 
-def _view_of_scope(scope: str, view: ClusterView) -> ClusterView:
-    """Narrows a view to a tier or a replication group. An empty scope leaves it as it is."""
-    if not is_tier(scope, view):
-        of_group = select_group(scope, view) if scope else view
-        return of_group.members_only()
-    tier = view.in_role(scope)
-    reports_leader = any(node.reports_leader for node in tier.topology or () if node.role == scope)
+def _view_of_tier(name: str, view: ClusterView) -> ClusterView:
+    tier = view.in_role(name)
+    reports_leader = any(node.reports_leader for node in tier.topology or () if node.role == name)
     if not tier.replicas and not reports_leader:
-        raise BadInput(f"the leader of {scope} is unknown: add that role to the client's leader_commands")
+        raise BadInput(f"the leader of {name} is unknown: add that role to the client's leader_commands")
     return tier
 
 

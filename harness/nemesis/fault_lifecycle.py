@@ -8,7 +8,8 @@
 Each fault runs in its own task, so that a slow one delays no other. A fault that could not be healed keeps its
 injection, and is retried when the nemesis heals everything.
 
-Each *poll* looks for a target. An *attempt* is an entry in the history: an injection, or a series of polls in vain.
+Each *poll* looks for a target. The history records each injection as one *attempt*, and likewise each series of polls
+that found no target.
 """
 
 from __future__ import annotations
@@ -46,11 +47,6 @@ from raftstorm.harness.world.sync import Event, cancel_all
 MAX_ATTEMPTS: Final = 5
 """A fault is abandoned after this many attempts without an effect."""
 MAX_TARGET_POLLS: Final = 20
-"""How often a fault polls for a target.
-
-It polls past this limit, and past its scheduled end, while its kind has never taken effect: the run would otherwise be
-inconclusive.
-"""
 LATE_FAULT_DURATION_S: Final = 2.0
 """The duration of a fault that found its target only after its scheduled end."""
 POLLS_PER_VARIANT: Final = 4
@@ -274,15 +270,19 @@ class FaultLifecycle:
             if await self._try_to_inject(rng) or self._command.once or self._attempts == MAX_ATTEMPTS:
                 return
             await self._context.world.sleep(POLL_INTERVAL_S)
-            is_late = self._end_requested.done() or poll == MAX_TARGET_POLLS
-            if self._given_up.is_set() or (is_late and not self._is_needed()):
+            if not self._should_poll_again(poll):
                 return
             if poll % POLLS_PER_VARIANT == 0 and self._is_random:
                 self._variant = variants.next()
 
-    def _is_needed(self) -> bool:
-        """Returns True for a random fault whose kind has not taken effect yet, or has to reach every node."""
-        return self._is_random and (self._kind.name not in self._context.effective or stage_of(self._kind) > 0)
+    def _should_poll_again(self, polls: int) -> bool:
+        if self.is_given_up:
+            return False
+        is_untested = self._kind.name not in self._context.effective  # the run would be inconclusive without it
+        must_reach_every_node = stage_of(self._kind) > 0
+        if self._is_random and (is_untested or must_reach_every_node):
+            return True
+        return not self._end_requested.done() and polls != MAX_TARGET_POLLS
 
     @property
     def _is_random(self) -> bool:
@@ -312,7 +312,7 @@ class FaultLifecycle:
         keys = [scope.removeprefix(KEY) for scope in self._scopes if scope.startswith(KEY)]
         if keys and self._context.locate is not None:
             await self._context.locate(keys)
-        roles = self._scopes | {self._role} if self._role else self._scopes
+        roles = {*self._scopes, self._role} if self._role else self._scopes
         if roles and self._context.find_leaders is not None:
             await self._context.find_leaders(roles, self._context.get_view())
 
@@ -414,6 +414,7 @@ class FaultLifecycle:
         return f"{self.label}: {reason}"
 
     def _record_healing(self, evidence: Evidence) -> None:
+        # `report_overdue` may have completed the entry already. A later outcome then gets a new one.
         entry = self._heal_entry or self._log_action("end", self._injection)
         self._heal_entry = None
         self._note_traffic(evidence)

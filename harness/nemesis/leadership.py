@@ -48,10 +48,10 @@ class Leadership:
         self._had_several_leaders: bool | None = None
         """What those polls showed. It is None until the first fault."""
         self._reported_roles: set[str] = set()
-        self._memberships: dict[str, tuple[str, ...]] = {}
+        self._groups_of_node: dict[str, tuple[str, ...]] = {}
         """The groups that each node reported last. It stays a member while it is down."""
-        self._elected: dict[str, list[str]] = {}
-        """The nodes that have led each group, in the order of their latest election."""
+        self._leader_history: dict[str, list[str]] = {}
+        """The nodes that have led each group, the most recently elected first."""
         self._groups_led_by: dict[str, set[str]] = {}
         self._key_used_ns: dict[str, int] = {}
         self._unrecorded_key_groups: dict[str, str] = {}
@@ -70,19 +70,19 @@ class Leadership:
         self._reported_roles.add(status.role)
         if status.groups is None:
             return
-        line["groups"] = {name: _recorded(own) for name, own in status.groups.items()}
-        self._memberships[node] = tuple(status.groups)
-        led_groups = {name for name, own in status.groups.items() if own.role == LEADER}
+        line["groups"] = {name: _recorded(in_group) for name, in_group in status.groups.items()}
+        self._groups_of_node[node] = tuple(status.groups)
+        led_groups = {name for name, in_group in status.groups.items() if in_group.role == LEADER}
         for newly_led in led_groups - self._groups_led_by.get(node, set()):
-            earlier_leaders = [other for other in self._elected.get(newly_led, ()) if other != node]
-            self._elected[newly_led] = [*earlier_leaders, node]
+            earlier_leaders = [other for other in self._leader_history.get(newly_led, ()) if other != node]
+            self._leader_history[newly_led] = [node, *earlier_leaders]
         self._groups_led_by[node] = led_groups
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
             if event.fault is not None:
                 self.expect_faults()
-        elif self._memberships and event.type is EventType.INVOKE:
+        elif self._groups_of_node and event.type is EventType.INVOKE:
             self._key_used_ns.update(dict.fromkeys(keys_of(event.f, event.key, event.value), event.time))
 
     def expect_faults(self) -> None:
@@ -94,7 +94,10 @@ class Leadership:
         """True if several nodes lead in the healthy state, although the system declares no groups."""
         if self._had_several_leaders is not None:
             return self._had_several_leaders
-        return not self._memberships and len(polled_groups(self._healthy_polls, ())[""].usual_leaders) > 1
+        if self._groups_of_node:
+            return False
+        whole_cluster = polled_groups(self._healthy_polls, nemesis=())[""]
+        return len(whole_cluster.usual_leaders) > 1
 
     @property
     def leaderless(self) -> bool:
@@ -115,9 +118,9 @@ class Leadership:
     def group_statuses(self) -> dict[str, dict[str, Status | None]]:
         """Returns the status of each member in each group. It is None for a member that does not respond."""
         groups: dict[str, dict[str, Status | None]] = {}
-        if self._memberships:
+        if self._groups_of_node:
             for node, status in self._statuses().items():
-                for name in self._memberships.get(node, ()):
+                for name in self._groups_of_node.get(node, ()):
                     groups.setdefault(name, {})[node] = (status.groups or {}).get(name) if status else None
         return dict(sorted(groups.items()))
 
@@ -128,7 +131,7 @@ class Leadership:
 
     def _group(self, name: str, members: Mapping[str, Status | None], in_use: bool) -> Group:
         terms = {node: status.term for node, status in members.items() if status and status.role == LEADER}
-        newest_first = [node for node in reversed(self._elected.get(name, ())) if node in members]
+        newest_first = [node for node in self._leader_history.get(name, ()) if node in members]
         leaders = sorted((node for node in newest_first if node in terms), key=lambda node: -terms[node])
         current_leader = leaders[0] if leaders else None
         deposed = next((node for node in newest_first if node != current_leader), None)
@@ -164,7 +167,7 @@ class Leadership:
 
     async def locate(self, keys: Iterable[str]) -> None:
         """Updates `key_groups` for these keys, asking the nodes in turn. A key that none can locate stays as it is."""
-        if not self._memberships or not isinstance(self._system, LocatesKeys):
+        if not self._groups_of_node or not isinstance(self._system, LocatesKeys):
             return
         statuses = self._statuses()
         nodes = [node for node in self._nodes if (status := statuses[node.name]) and status.groups is not None]
@@ -174,7 +177,7 @@ class Leadership:
                 if group is not None:
                     self.key_groups[key] = self._unrecorded_key_groups[key] = group
                     break
-                nodes = [*(other for other in nodes if other is not node), node]  # ask it last for the next key
+                nodes.append(nodes.pop(0))  # ask this node last for the next key
 
 
 async def _succeeds(node: Node, command: str | Sequence[str]) -> bool:

@@ -105,16 +105,15 @@ class ProcessFault:
         check_names(details, ["nodes", CHILD] if self.injection is Kill else ["nodes"], f"a {self.name} fault")
         if flag(details, CHILD):
             return KillChild(require_free(node_set(details, "nodes", view), view))
-        named = details.get("nodes")
-        if not isinstance(named, list | tuple):
-            named = ()  # `node_set` reports the wrong type below
-        # A sidecar is not a node, so `node_set` would refuse its name.
-        sidecars = tuple(name for name in self.sidecars if name in named)
-        if not sidecars:
-            return self.injection(require_free(node_set(details, "nodes", view), view))
-        others = [name for name in named if name not in sidecars]
-        nodes = node_set({"nodes": others}, "nodes", view) if others else ()
-        return self.injection(require_free((*nodes, *sidecars), view))
+        return self.injection(require_free(self._parse_targets(details.get("nodes"), view), view))
+
+    def _parse_targets(self, names: Any, view: ClusterView) -> tuple[str, ...]:
+        """Like `node_set`, but also accepts the names of sidecars."""
+        if not isinstance(names, list | tuple) or not names:
+            return node_set({"nodes": names}, "nodes", view)  # reports the mistake
+        node_names = [name for name in names if name not in self.sidecars]
+        nodes = node_set({"nodes": node_names}, "nodes", view) if node_names else ()
+        return nodes + tuple(name for name in self.sidecars if name in names)
 
     def to_schedule(self, value: Mapping[str, Any]) -> Mapping[str, Any]:
         return node_details(value, CHILD)
