@@ -75,6 +75,7 @@ class _RecordedFault(NamedTuple):
     requested_ns: int
     applied_ns: int
     ended_ns: int
+    """At least 1 ns after `applied_ns`, because a scripted fault must end after it begins."""
 
 
 def _recorded_faults(history: History, begins_ns: int, ends_ns: int) -> Iterator[_RecordedFault]:
@@ -97,8 +98,7 @@ def _begun(history: History) -> Iterator[Event]:
 
     The latter has no outcome, but may be what ended the run. The faults that a trigger injected are left out, because
     the trigger injects them again."""
-    begins = [event for event in history.nemesis if event.fault is not None and _action(event) == "begin"]
-    begins = [event for event in begins if TRIGGERED_BY not in event.value]
+    begins = [event for event in _fault_events(history, "begin") if TRIGGERED_BY not in event.value]
     with_outcome = {event.fault for event in begins if event.type is not EventType.INVOKE}
     for event in begins:
         if event.type is EventType.OK:
@@ -113,39 +113,35 @@ def exact_script(history: History, *, begins_ns: int, ends_ns: int) -> Script:
     """Builds a script that repeats a simulated run whose main phase was planned from `begins_ns` to `ends_ns`.
 
     It includes the attempts that failed, because a refused membership change or a kill that found no file to damage has
-    still changed the run. Such an attempt ends at the time of its failure, so that the nemesis does not retry it."""
-    outcomes = {
-        event.fault: event
-        for event in history.nemesis
-        if event.type is not EventType.INVOKE and _action(event) == "begin"
-    }
-    # A repeating fault checks between two repetitions whether it must end, and that time is what was recorded. The
-    # request to end must therefore arrive just before it.
-    ended_ns = {fault: time - 1 for fault, time in _request_times(history, "end").items()}
+    still changed the run."""
+    begins = _fault_events(history, "begin")
+    failures = {event.fault: event for event in begins if event.type is EventType.FAIL}
+    end_requests = _request_times(history, "end")
     faults = []
-    for event in history.nemesis:
-        if event.fault is None or event.type is not EventType.INVOKE or _action(event) != "begin":
+    for event in begins:
+        if event.type is not EventType.INVOKE or not begins_ns <= event.time < ends_ns:
             continue
-        outcome = outcomes.get(event.fault)
-        if begins_ns <= event.time < ends_ns and (outcome is None or _has_acted(outcome)):
-            until_ns = ended_ns.get(event.fault, ends_ns)
-            if outcome is not None and outcome.type is EventType.FAIL:
-                until_ns = outcome.time
-            until_ns = max(min(until_ns, ends_ns), event.time + 1)
-            at_s, until_s = (event.time - begins_ns) / NS, (until_ns - begins_ns) / NS
-            exact = _details(event, node_roles={})
-            faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event)))
+        if event.fault in failures:
+            if not _has_acted(failures[event.fault]):
+                continue
+            until_ns = failures[event.fault].time  # so that the nemesis does not retry the attempt
+        elif event.fault in end_requests:
+            # A repeating fault records its end when it notices the request, which must therefore arrive just before.
+            until_ns = end_requests[event.fault] - 1
+        else:
+            until_ns = ends_ns
+        until_ns = max(min(until_ns, ends_ns), event.time + 1)
+        at_s, until_s = (event.time - begins_ns) / NS, (until_ns - begins_ns) / NS
+        faults.append(ScriptedFault(at_s, until_s, event.f, exact=_details(event, node_roles={}), note=_note(event)))
     return Script(tuple(faults), tuple(_operations(history, begins_ns, ends_ns)))
 
 
-def _has_acted(outcome: Event) -> bool:
-    """Returns False for an attempt that had no target, or whose trigger never fired."""
-    if outcome.type is not EventType.FAIL:
-        return True
-    if outcome.evidence is None:
+def _has_acted(failure: Event) -> bool:
+    """Returns False for a failed attempt that had no target, or whose trigger never fired."""
+    if failure.evidence is None:
         return False
-    is_trigger = STEPS in outcome.value
-    return not is_trigger or bool(outcome.evidence["begin"])
+    is_trigger = STEPS in failure.value
+    return not is_trigger or bool(failure.evidence["begin"])
 
 
 def _note(event: Event) -> str:
@@ -159,11 +155,17 @@ def _timed_commands(history: History, begins_ns: int, ends_ns: int) -> Iterator[
             yield TimedCommand((event.time - begins_ns) / NS, command)
 
 
-def _request_times(history: History, action: str) -> dict[str, int]:
+def _fault_events(history: History, action: str) -> list[Event]:
+    """Returns the invocations and completions of the faults' action "begin" or "end"."""
+    events = [event for event in history.nemesis if event.fault is not None and isinstance(event.value, dict)]
+    return [event for event in events if event.value.get("action") == action]
+
+
+def _request_times(history: History, action: str) -> dict[str | None, int]:
     """Returns when this action was first requested for each fault."""
-    times: dict[str, int] = {}
-    for event in history.nemesis:
-        if event.fault is not None and event.type is EventType.INVOKE and _action(event) == action:
+    times: dict[str | None, int] = {}
+    for event in _fault_events(history, action):
+        if event.type is EventType.INVOKE:
             times.setdefault(event.fault, event.time)
     return times
 
@@ -207,10 +209,6 @@ def _substitute_roles(value: Any, node_roles: Mapping[str, str]) -> Any:
     if isinstance(value, list | tuple):
         return [_substitute_roles(part, node_roles) for part in value]
     return node_roles.get(value, value) if isinstance(value, str) else value
-
-
-def _action(event: Event) -> str:
-    return str(event.value.get("action")) if isinstance(event.value, dict) else ""
 
 
 def _operations(history: History, begins_ns: int, ends_ns: int) -> Iterator[Invocation]:

@@ -6,6 +6,8 @@ All changes are numbered in one sequence, which models the journal of ext4 or XF
 Those file systems commit their whole journal whenever a sync has to store metadata, such as a new file size. A power
 failure therefore keeps all metadata up to the last committed position, unless it is *strict*. A strict failure may lose
 anything that POSIX does not guarantee, so it keeps a creation, rename or removal for sure only after a directory sync.
+
+A *step* is one such change of names. `Namespace.journal` lists the steps that a strict failure may still lose.
 """
 
 from __future__ import annotations
@@ -245,7 +247,8 @@ class Volume:
 
     def sync_file(self, inode: Inode, *, data_only: bool = False) -> None:
         """Serves fsync, or with `data_only` fdatasync."""
-        node = self._flush(inode)
+        self._flush(inode)
+        node = self.node(inode)
         # The journal is committed only if it still holds metadata that this kind of sync has to store.
         metadata_at = node.allocated_at if data_only else max(node.allocated_at, node.changed_at)
         if metadata_at > self._committed:
@@ -273,7 +276,7 @@ class Volume:
         self._names.sync(steps)
         self.collect_garbage()
 
-    def _flush(self, inode: Inode) -> Node:
+    def _flush(self, inode: Inode) -> None:
         """Stores a file's changes, and commits the journal if they have changed the file's size or blocks."""
         node = self.node(inode)
         layout_changes = self._store(inode, node, node.changes)
@@ -281,7 +284,6 @@ class Volume:
             self._committed = self.position
         node.settled = settled_after(node.settled, node.changes)
         self._forget_changes(inode, node)
-        return node
 
     def _store(self, inode: Inode, node: Node, changes: Sequence[Change]) -> list[Change]:
         """Makes changes durable, and returns those that have changed the file's size or blocks."""
@@ -322,7 +324,7 @@ class Volume:
             if node.changes or node.cached_only
         }
         losses = list(self._describe_losses(survivors, paths))
-        lost_steps = self._keep_only(survivors, rng, strict=strict)
+        lost_steps = self._store_survivors(survivors, rng, strict=strict)
         outage = Outage(
             files=losses,
             names=[_describe_step(step, paths) for step in lost_steps],
@@ -337,7 +339,7 @@ class Volume:
             if loss.lost_bytes or loss.kept_bytes:
                 yield loss
 
-    def _keep_only(self, survivors: dict[Inode, list[Change]], rng: Random, *, strict: bool) -> list[Step]:
+    def _store_survivors(self, survivors: dict[Inode, list[Change]], rng: Random, *, strict: bool) -> list[Step]:
         """Stores the surviving data and a random prefix of the journal. Returns the lost changes of names."""
         layout_changes: list[Change] = []
         for inode, changes in survivors.items():
@@ -407,7 +409,8 @@ class Volume:
         if risks or not self._names.journal:
             return risks
         step = self._names.journal[-1]
-        return [_describe_step(step, {folder: self.path(folder) for (folder, _), _ in step.names})]
+        folder_paths = {folder: self.path(folder) for (folder, _name), _inode in step.names}
+        return [_describe_step(step, folder_paths)]
 
     def paths(self) -> dict[Inode, str]:
         """Returns the path of every linked inode. An inode with several names gets the last one."""

@@ -140,29 +140,29 @@ def _check_guarantees(
     if verdict is Verdict.VALID:
         return results
     for field, guarantee in GUARANTEES.items():
-        weakest = replace(options, **_stated_options(guarantee.weakest))
-        is_irrelevant = workload.checkers(weakest) == workload.checkers(options)
+        weakest_options = replace(options, **_stated_options(guarantee.weakest))
+        is_irrelevant = workload.checkers(weakest_options) == workload.checkers(options)
         if field in known_options or is_irrelevant:
             continue
-        weakest_results = _check_read_modes(workload, history, budget, weakest)
+        weakest_results = _check_read_modes(workload, history, budget, weakest_options)
         if verdict_of(weakest_results) is not verdict:
-            # The question is asked only once, in place of the first result that did not pass.
-            first_failed = [result for result in results if result.verdict is not Verdict.VALID][:1]
-            return withhold(first_failed or results, _ask_for_guarantee(guarantee, results, expect))
+            return _ask_for_guarantee(guarantee, results, expect)
         if verdict is Verdict.INVALID:
             results = weakest_results  # only these anomalies hold whatever the system guarantees
     return results
 
 
-def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], expect: str | None) -> str:
-    """Says which options would settle the verdict. `results` are those under the guarantee's default."""
+def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], expect: str | None) -> list[Result]:
+    """Replaces the results under a guarantee's default with an unknown one, which says what to pass to --guarantee."""
     option = f"--guarantee {expect}," if expect else "--guarantee "
     kinds = ", ".join(dict.fromkeys(anomaly.kind for result in results for anomaly in result.anomalies))
     outcome = f"{verdict_of(results)}: {kinds}" if kinds else f"{verdict_of(results)}"
-    return (
+    question = (
         f"the verdict depends on {guarantee.subject}, which the file does not state: pass {option}{guarantee.default} "
         f"if the system promises that ({outcome}), or {option}{guarantee.advice}"
     )
+    first_failed = next((result for result in results if result.verdict is not Verdict.VALID), None)
+    return withhold(results if first_failed is None else [first_failed], question)
 
 
 def _common_results(history: History, budget: Budgets) -> list[Result]:

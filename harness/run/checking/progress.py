@@ -115,26 +115,8 @@ class ProgressCheck:
                 after_main = [event for event in events if event.time > self._main_end_ns]
                 yield FinalReads(after_main, step in done, self._backlog.pause())
 
-    def _limit_of_release_07_s(self) -> float:
-        """Returns the limit of a run of release 0.7, which stored it only if it was a parameter.
-
-        Otherwise the length of its final reads shows the limit, because it waited that long for missing work."""
-        parameters = {name: text for name, _, text in (setting.partition("=") for setting in self.settings)}
-        value = parameters.get("convergence_timeout_s", "")
-        if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
-            return float(value)
-        for reads in self._final_reads:
-            times = [event.time for event in reads.events if event.final]
-            if times and reads.is_done and reads.pause is not None:
-                return max(1, (times[-1] - times[0]) // NS)
-        return self._replica_limit_s
-
     def _exceeds_limit(self, pause: Pause) -> bool:
-        is_of_release_07 = self._stored_work_limit_s is None
-        if is_of_release_07 and any(reads.is_done and reads.pause == pause for reads in self._final_reads):
-            # That release timed its limit from the first final read, so the pause itself may be shorter.
-            return pause.length_s >= self._work_limit_s / 2
-        return pause.length_s >= self._work_limit_s
+        return pause.length_s >= self._work_limit_s or self._timed_out_in_release_07(pause)
 
     def _is_settled(self, reads: FinalReads) -> bool:
         """Returns True if waiting could not have changed these reads: no work was left, or what was left is lost."""
@@ -217,6 +199,27 @@ class ProgressCheck:
         healed_ns = max(self._main_end_ns, self._backlog.quiet.since_ns or 0)
         last_advance_ns = self._backlog.advanced.earliest
         return (last_advance_ns - healed_ns) / NS
+
+    # Runs of release 0.7, which stored no limit for work
+
+    def _limit_of_release_07_s(self) -> float:
+        """Takes the limit from the run's parameters, or else from how long its final reads waited for missing work."""
+        parameters = {name: text for name, _, text in (setting.partition("=") for setting in self.settings)}
+        value = parameters.get("convergence_timeout_s", "")
+        if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
+            return float(value)
+        for reads in self._final_reads:
+            times = [event.time for event in reads.events if event.final]
+            if times and reads.is_done and reads.pause is not None:
+                return max(1, (times[-1] - times[0]) // NS)
+        return self._replica_limit_s
+
+    def _timed_out_in_release_07(self, pause: Pause) -> bool:
+        """Release 0.7 timed its limit from the first final read, so the pause at which it gave up may be shorter."""
+        if self._stored_work_limit_s is not None:
+            return False
+        ended_final_reads = any(reads.is_done and reads.pause == pause for reads in self._final_reads)
+        return ended_final_reads and pause.length_s >= self._work_limit_s / 2
 
 
 def _anomaly(pause: Pause, text: str) -> Anomaly:

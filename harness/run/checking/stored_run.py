@@ -90,9 +90,10 @@ def check_run(
     """Checks a run, stores the verdict and returns it. If it cannot be stored, its `not_kept` field says why.
 
     `time_limit_s` overrides the run's time limit per checker, and `expect` its isolation level. `run` is the content
-    of run.json, for callers that could not write it. `checkers` names additional checkers. `system` and `plugin`
-    name the run's own files; without them, an earlier verdict is kept. Raises StoreError or BadInput if `folder` is not
-    a run.
+    of run.json, for callers that could not write it. `checkers` names additional checkers.
+
+    The user's own files are imported only if `system` and `plugin` name them. Otherwise their checks are left out, and
+    an earlier verdict is kept. Raises StoreError or BadInput if `folder` is not a run.
     """
     began = time.monotonic()
     run = folder.run() if run is None else run
@@ -124,7 +125,11 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
     trusted = accident.evidence_before(stored.recording) if accident else stored.recording
     backend = recorded_backend(stored.run)
     missing_files = check_completeness(stored.folder, metadata, backend, stored.recording, stored.damage)
-    progress = _progress_check(stored, trusted)
+    # The simulator checks recovery and progress itself.
+    real_run = metadata.outline(stored.experiment) if metadata.simulation is None else None
+    progress = None
+    if real_run is not None and real_run.recovery is not None:
+        progress = ProgressCheck(trusted, real_run, _evidence(stored), parse_options(stored.run).param)
     without_premature_reads = progress.settled_recording() if progress else trusted
 
     simulation = msgspec.to_builtins(metadata.simulation)
@@ -133,25 +138,13 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
         *run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs),
         *_check_states_and_assertions(stored, trusted, accident),
     ]
-    if outline := _outline_of_real_run(stored):
-        results = _with_recovery(results, trusted, outline, progress, stored.experiment.longest_recovery)
+    if real_run is not None:
+        results = _with_recovery(results, trusted, real_run, progress, stored.experiment.longest_recovery)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return results if missing_files is None else [*results, missing_files]
-
-
-def _outline_of_real_run(stored: _StoredRun) -> RunOutline | None:
-    """Returns None for a simulated run, because the simulator checks recovery and progress itself."""
-    return stored.metadata.outline(stored.experiment) if stored.metadata.simulation is None else None
-
-
-def _progress_check(stored: _StoredRun, recording: Recording) -> ProgressCheck | None:
-    outline = _outline_of_real_run(stored)
-    if outline is None or outline.recovery is None:
-        return None
-    return ProgressCheck(recording, outline, _evidence(stored), parse_options(stored.run).param)
 
 
 def _check_server_exits(

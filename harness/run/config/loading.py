@@ -63,9 +63,9 @@ def load_file(path: str) -> dict[str, Any]:
         options = normalize(file.content)
         if isinstance(options.get("schedule"), dict):  # [[schedule.fault]] tables
             options["schedule"] = path
-        _decode(options)
     except BadInput as error:
         raise BadInput(f"{file} is invalid: {error}") from error
+    _decode(options, str(file))
     return options
 
 
@@ -90,14 +90,14 @@ def _find_option(name: str) -> Option:
     raise BadInput(f"unknown option {name!r}: {hint}")
 
 
-def _decode(options: Mapping[str, Any]) -> Experiment:
+def _decode(options: Mapping[str, Any], source: str = "The experiment") -> Experiment:
     try:
         return msgspec.convert(options, Experiment)
     except msgspec.ValidationError as error:
         reason = describe_validation_error(error)
         for option in OPTIONS.values():
             reason = reason.replace(repr(option.key), repr(option.name))
-        raise BadInput(f"{reason}.") from error
+        raise BadInput(f"{source} is invalid: {reason}.") from error
 
 
 def build_experiment(*layers: Mapping[str, Any]) -> Experiment:
@@ -116,10 +116,7 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     if is_system_given:
         for key, default in _defaults_of(system, options).items():
             options.setdefault(key, default)
-    try:
-        experiment = _decode(options)
-    except BadInput as error:
-        raise BadInput(f"The experiment is invalid: {error}") from error
+    experiment = _decode(options)
     backend_class = load_backend(experiment.cluster, experiment.compose)
     check(experiment, backend_class, system)
     size = experiment.nodes if "nodes" in options else None  # with None, the backend decides
@@ -127,12 +124,13 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     return _resolve(experiment, backend)
 
 
-def _defaults_of(system: System, options: Mapping[str, Any]) -> dict[str, Any]:
-    """Returns the defaults that a system declares. They replace those of `Experiment`, which suit the bundled node."""
-    defaults: dict[str, Any] = {}
-    if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
-        defaults["workload"] = workloads
-    return defaults | {"read-mode": default_read_mode(system), "expect": traits(system).isolation}
+def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
+    merged: dict[str, Any] = reduce(override, map(normalize, layers), {})
+    is_interactive = merged.get("steered")
+    if not is_interactive:
+        return merged
+    defaults = STEERED_SIM_DEFAULTS if is_simulator(merged.get("cluster")) else STEERED_DEFAULTS
+    return {**defaults, **merged}
 
 
 def override(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
@@ -147,12 +145,9 @@ def override(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[s
 def select_plugins(options: dict[str, Any]) -> System:
     """Loads the system and the plug-ins in the user's files, and rewrites the normalized `options` in place.
 
-    A workload, fault or checker that is given by its location is replaced with its name. The location moves to the
-    option `plugin`, which is never taken from a stored run. Raises BadInput."""
-    try:
-        given = _decode({key: options[key] for key in ("system", "param", "plugin", *OWN_PLUGINS) if key in options})
-    except BadInput as error:
-        raise BadInput(f"The experiment is invalid: {error}") from error
+    For example, workload=["my.py:Bank"] becomes workload=["bank"] and plugin=["my.py:Bank"], and likewise for faults
+    and checkers. The option `plugin` is never taken from a stored run. Raises BadInput."""
+    given = _decode({key: options[key] for key in ("system", "param", "plugin", *OWN_PLUGINS) if key in options})
     locations = list(given.plugin)
     for key in OWN_PLUGINS.keys() & options.keys():
         # `name_of` appends each location that it replaces to `locations`.
@@ -163,13 +158,12 @@ def select_plugins(options: dict[str, Any]) -> System:
     return system
 
 
-def _merge(layers: Iterable[Mapping[str, Any]]) -> dict[str, Any]:
-    merged: dict[str, Any] = reduce(override, map(normalize, layers), {})
-    is_interactive = merged.get("steered")
-    if not is_interactive:
-        return merged
-    defaults = STEERED_SIM_DEFAULTS if is_simulator(merged.get("cluster")) else STEERED_DEFAULTS
-    return {**defaults, **merged}
+def _defaults_of(system: System, options: Mapping[str, Any]) -> dict[str, Any]:
+    """Returns the defaults that a system declares. They replace those of `Experiment`, which suit the bundled node."""
+    defaults: dict[str, Any] = {}
+    if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
+        defaults["workload"] = workloads
+    return defaults | {"read-mode": default_read_mode(system), "expect": traits(system).isolation}
 
 
 def _resolve(experiment: Experiment, backend: Backend) -> Plan:

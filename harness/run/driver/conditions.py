@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from math import inf
 from statistics import median
@@ -121,14 +122,14 @@ class _FaultTracker:
 
     def __init__(self) -> None:
         self._requested: set[str] = set()
-        """From the Begin command until the End command."""
+        """The faults whose Begin command was sent, but not yet their End command."""
         self._due_to_end: set[str] = set()
+        """The faults whose End command was sent, and the faults that triggers have injected."""
         self._injecting: dict[str, float] = {}
-        """During each attempt to inject it. The value is when the schedule stops waiting for that attempt."""
+        """The faults that are being injected, each with the time at which the schedule stops waiting for it."""
         self.active: dict[str, Mapping[str, Any]] = {}
-        """From a successful attempt until it is healed. The value has its recorded details."""
+        """The recorded details of each fault that is active, or may be."""
         self.unfired_steps: dict[str, int] = {}
-        """Of each trigger."""
 
     def on_command(self, command: Command) -> None:
         if isinstance(command, Begin):
@@ -173,13 +174,14 @@ class _FaultTracker:
         return not (self._requested or self._injecting or self.is_any_staying_active())
 
 
+class _NodeStuck(Exception):
+    """Ends the schedule, because its next failover or restart would often cure the node, and hide the bug."""
+
+
 class ConditionalSchedule:
     """Passes a schedule's commands to `put`. It must `observe` the history.
 
-    `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
-
-    With `has_background_work`, a change of the load between faults also waits for `recovers`. A burst would otherwise
-    pile up behind a worker that is starting or stuck."""
+    `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit."""
 
     def __init__(
         self,
@@ -208,51 +210,48 @@ class ConditionalSchedule:
         """Returns once the schedule is over and the cluster serves again, or a node has failed to recover."""
         self._members = [name for name in self._monitor.view() if self._serves(name, since_ns=0)]
         clock_s = 0.0
-        for scheduled in schedule:
-            await self._world.sleep(scheduled.at_s - clock_s)
-            clock_s = scheduled.at_s
-            command, condition = scheduled.command, scheduled.condition
-            if isinstance(command, Load) and self._has_background_work and not await self._wait_for_recovery():
-                return
-            if condition is None:
-                self._send(command)
-            elif isinstance(command, Begin):
-                if not await self._wait_to_begin(condition):
-                    return
-                await self._begin(command)
-            elif isinstance(command, End):
-                await self._end(command, condition)
-        if not await self._wait_for_recovery():
-            return
-        await self._wait_for(SERVING)
-        await self._world.sleep(FINAL_LOAD_S)
-        await self._wait_until(lambda: not is_too_short(), MAX_EXTRA_LOAD_S)
+        with suppress(_NodeStuck):
+            for scheduled in schedule:
+                await self._world.sleep(scheduled.at_s - clock_s)
+                clock_s = scheduled.at_s
+                await self._play_command(scheduled.command, scheduled.condition)
+            await self._require_recovery()
+            await self._wait_for(SERVING)
+            await self._world.sleep(FINAL_LOAD_S)
+            await self._wait_until(lambda: not is_too_short(), MAX_EXTRA_LOAD_S)
+
+    async def _play_command(self, command: Command, condition: Condition | None) -> None:
+        if isinstance(command, Load) and self._has_background_work:
+            await self._require_recovery()  # a burst would pile up behind a worker that is starting or stuck
+        if condition is None:
+            self._send(command)
+        elif isinstance(command, Begin):
+            await self._wait_to_begin(condition)
+            await self._begin(command)
+        elif isinstance(command, End):
+            await self._end(command, condition)
 
     def _send(self, command: Command) -> None:
         self._faults.on_command(command)
         self._put(command)
 
-    async def _wait_to_begin(self, condition: Condition) -> bool:
-        """Waits for a fault's condition. Returns False if a node is stuck, and the schedule should end.
-
-        If the schedule went on, its next failover or restart would often cure that node, and hide the bug."""
-        could_wait_forever = condition.all_nodes and condition.timeout_s is None
-        if could_wait_forever and not await self._wait_for_recovery():
-            return False
+    async def _wait_to_begin(self, condition: Condition) -> None:
+        if condition.all_nodes and condition.timeout_s is None:
+            await self._require_recovery()  # the condition would wait for a stuck node forever
         timed_out = not await self._wait_for(condition)
         if timed_out and condition.writes > 0 and not self._faults.is_any_staying_active():
-            # The cluster serves no writes although no fault is active. One more fault would only prolong the outage.
-            return await self._wait_for_recovery() and await self._wait_for(SERVING)
-        if condition.all_nodes:
-            return await self._wait_for_recovery()
-        return True
+            # The cluster may be down although no fault is active. One more fault would only prolong the outage.
+            await self._require_recovery()
+            await self._wait_for(SERVING)
+        elif condition.all_nodes:
+            await self._require_recovery()
 
-    async def _wait_for_recovery(self) -> bool:
-        """Waits for the nodes that do not serve, unless a fault excuses them. Returns False if one is stuck."""
-        if self._recovers is None or not self._faults.are_all_over_or_ending():
-            return True
-        await self._wait_until_settled()
-        return await self._recovers()
+    async def _require_recovery(self) -> None:
+        """Waits for the nodes that do not serve, unless a fault excuses them. Raises _NodeStuck."""
+        if self._recovers is not None and self._faults.are_all_over_or_ending():
+            await self._wait_until_settled()
+            if not await self._recovers():
+                raise _NodeStuck
 
     async def _begin(self, command: Begin) -> None:
         self._send(command)

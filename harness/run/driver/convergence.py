@@ -87,21 +87,19 @@ class Convergence:
             if any(pending.values()):
                 await self._world.sleep(ROUND_PAUSE_S)
 
-    def _is_time_up(self, began_ns: int, round_ns: int) -> bool:
-        """Returns whether the round of reads that began at `round_ns` is the last.
-
-        Work is what the system has accepted, but reads do not show yet (progress_wait.py). The reads end if work has
-        stalled, if it is still advancing at the recovery limit, or if it had not advanced for the system's
-        `convergence_timeout_s` when the round began. Neither limit starts before the first round, at `began_ns`."""
+    def _is_time_up(self, first_round_ns: int, this_round_ns: int) -> bool:
+        """Returns whether to stop reading. The limit is extended while accepted work keeps becoming visible."""
         if self._progress.has_stalled:
             return True
         backlog = self._progress.backlog
-        pause = backlog.pause()  # the period without an advance, or None if no advance is expected now
-        recovery_deadline_ns = began_ns + self._progress.terms.limit_s * NS
-        if pause is not None and pause.advanced.earliest > recovery_deadline_ns:
-            return True
-        unchanged_since_ns = backlog.advanced.latest if pause is None else pause.since_ns
-        return round_ns >= max(began_ns, unchanged_since_ns) + self._timeout_ns
+        pause = backlog.pause()  # the period since waiting work last advanced
+        if pause is None:  # no advance is expected
+            unchanged_since_ns = backlog.advanced.latest
+        elif pause.advanced.earliest > first_round_ns + self._progress.terms.limit_s * NS:
+            return True  # work is still advancing, but the recovery limit has passed
+        else:
+            unchanged_since_ns = pause.since_ns
+        return this_round_ns >= max(first_round_ns, unchanged_since_ns) + self._timeout_ns
 
     def _unsettled(self, reads: Mapping[int, Sequence[Invocation]]) -> dict[int, list[Invocation]]:
         return {

@@ -256,6 +256,7 @@ class Coordinator:
         self.interpreter.stop()
 
     def _main_elapsed_ns(self) -> int:
+        """Returns 0 before the main phase. The user can already stop the run while clock drift is being verified."""
         return 0 if self._main_began_ns is None else self._world.now() - self._main_began_ns
 
     async def run(self, before_restart: Callable[[], Awaitable[bool]] | None = None) -> None:
@@ -447,17 +448,18 @@ class Coordinator:
                 self._skip(f"after {seconds:g} s, {describe_nodes(self._monitor)}", CATCHING_UP)
                 return
             await self._world.sleep(POLL_INTERVAL_S)
-        self.steps[CATCHING_UP].done = self.caught_up
+        self.steps[CATCHING_UP].done = self.caught_up  # a success after the final restart does not undo a timeout
 
     # The final reads
 
     async def _read_and_compare(self, phase: str) -> None:
         seconds = FINAL_CALL_TIMEOUT_S if self._is_stuck() else FINAL_READS_S  # a stuck node would use up all of it
         with self._phase(phase, seconds):
-            await self._prepare_final_reads()
             if self._real is None:
+                await self._run_hook()
                 await self.interpreter.run(self._workload_mix.final(seconds, self.interpreter.keys))
             else:
+                await self._prepare_real_nodes(self._real.progress, self._real.recovery)
                 await self._read_real_nodes(self._real, seconds)
         self.steps[phase].done = True
         # If the members differed before the final restart, keep those states, because the restart could hide that.
@@ -468,25 +470,22 @@ class Coordinator:
                 self.states = await collect_final_states(self._world, self._system, replicas)
             self.steps[COMPARISON].done = True
 
-    async def _prepare_final_reads(self) -> None:
-        """Runs the system's `before_final_reads` hook. While accepted work is waiting, its progress is watched."""
-        real = self._real
-        if real is not None and (real.progress.lacks_fresh_request or real.progress.backlog.waiting()):
-            await real.recovery.without_load(real.progress.send_fresh_request)
-        if not isinstance(self._system, PreparesFinalReads):
-            return
-        hook = partial(self._run_hook, self._system)
-        if real is not None and real.progress.backlog.waiting():
-            await real.recovery.without_load(partial(real.progress.unless_stalled, hook))
-        else:
-            await hook()
+    async def _run_hook(self) -> None:
+        """Runs the system's `before_final_reads`. An error is kept until after those reads, which may explain it."""
+        if isinstance(self._system, PreparesFinalReads):
+            try:
+                await self._system.before_final_reads(self._client_nodes)
+            except PluginError as error:
+                self._hook_error = self._hook_error or error
 
-    async def _run_hook(self, system: PreparesFinalReads) -> None:
-        """Keeps the hook's error until after the final reads, which may show why it failed."""
-        try:
-            await system.before_final_reads(self._client_nodes)
-        except PluginError as error:
-            self._hook_error = self._hook_error or error
+    async def _prepare_real_nodes(self, progress: ProgressWait, recovery: RecoveryWait) -> None:
+        """Sends a request that shows whether background work goes on, and runs the hook unless that work stalls."""
+        if progress.lacks_fresh_request or progress.backlog.waiting():
+            await recovery.without_load(progress.send_fresh_request)
+        if isinstance(self._system, PreparesFinalReads) and progress.backlog.waiting():
+            await recovery.without_load(partial(progress.unless_stalled, self._run_hook))
+        else:
+            await self._run_hook()
 
     async def _read_real_nodes(self, real: _RealSteps, seconds: float) -> None:
         if self.recovery_terms.assisted:  # the system needed a hook or a restart to recover, so count from now

@@ -59,7 +59,7 @@ class ProgressWait:
         self.backlog = Backlog(min_pause_s=terms.work_limit_s or terms.limit_s)
         self.lag = ReplicaLag(terms.limit_s)
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
-        """When to stop waiting for the first completed work. A system may show none before `before_final_reads`."""
+        """When to stop waiting for the first completed work. Some systems show no work during the main phase."""
         self._backlog_awaited_after_ns: int | None = None
         """The end of the last fault after which `_wait_for_backlog` has waited."""
         self._probes = count()
@@ -91,7 +91,8 @@ class ProgressWait:
         """Waits until work and replicas have advanced since the last fault. Returns False if one has stalled."""
         if self.lacks_fresh_request:
             await self.send_fresh_request()
-        await self._wait_while(self._awaits_fresh_work, UNCONFIRMED_LIMITS * (self.terms.work_limit_s or 0))
+        if self.terms.work_limit_s is not None:  # only a system with background work has this limit
+            await self._wait_while(self._awaits_fresh_work, UNCONFIRMED_LIMITS * self.terms.work_limit_s)
         await self._wait_for_backlog()
         return not self.has_stalled and await self.for_replicas()
 

@@ -1,7 +1,7 @@
 """Several workloads in one run: each has its own keys, its own processes and its own clients.
 
-The processes are distributed in blocks of equal size, and a process that takes over from another (p + concurrency)
-belongs to the same *thread*, and so to the same workload. Rate and time limit apply to all of them together.
+Process p runs on *thread* p % concurrency, so that its replacement, p + concurrency, has the same thread. Each workload
+gets an equal block of threads, such as 0-9 and 10-19. Rate and time limit apply to all workloads together.
 
 A schedule may have any process do any workload's operation. Its processes have a client for every workload, and the key
 decides which of them is used.
@@ -57,9 +57,9 @@ class WorkloadMix:
             if not self._scripted:
                 return factories[home](world, process)
             offset = EXTRA_CLIENT_OFFSET * len(nodes)  # a multiple of the nodes, so that all use the same node
-            numbers = [process + (index + 1) * offset for index in range(len(factories))]
-            numbers[home] = process
-            return RoutingClient(self._workloads, factories, world, numbers, home)
+            process_numbers = [process + (index + 1) * offset for index in range(len(factories))]
+            process_numbers[home] = process
+            return RoutingClient(self._workloads, factories, world, process_numbers, home)
 
         return make
 
@@ -86,7 +86,7 @@ class WorkloadMix:
 
     def combine(self, seconds: float, generators: Mapping[int, Generator | None]) -> Generator:
         """Runs each generator on the processes of the workload with its index, for at most `seconds`."""
-        combined = self._reserve([generators.get(number) for number in range(len(self._workloads))])
+        combined = self._reserve([generators.get(index) for index in range(len(self._workloads))])
         return gen.time_limit(seconds, gen.clients(combined))
 
     def owner(self, invocation: Invocation) -> int | None:
@@ -94,17 +94,17 @@ class WorkloadMix:
 
     def threads_of(self, invocation: Invocation) -> range:
         """Returns the threads of the workload that owns an operation."""
-        number = self.owner(invocation)
-        return range(0) if number is None else range(number * self._per_workload, (number + 1) * self._per_workload)
+        index = self.owner(invocation)
+        return range(0) if index is None else range(index * self._per_workload, (index + 1) * self._per_workload)
 
-    def drains_in_steps(self, number: int) -> bool:
-        return getattr(self._workloads[number], "drains_in_steps", False)
+    def drains_in_steps(self, index: int) -> bool:
+        return getattr(self._workloads[index], "drains_in_steps", False)
 
     def shortfall(self) -> Shortfall:
         """Returns the operations that must succeed before the checkers can call a run valid."""
         needed = {
-            (number, f): least
-            for number, workload in enumerate(self._workloads)
+            (index, f): least
+            for index, workload in enumerate(self._workloads)
             for checker in workload.checkers(self._options)
             if isinstance(checker, Statistics)
             for f, least in checker.minimum.items()
@@ -129,47 +129,44 @@ class Shortfall:
         if not self.needed or event.process == NEMESIS:
             return
         if event.type is EventType.INVOKE:
-            number = owner(self.workloads, Invocation(f=event.f, key=event.key, value=event.value))
-            self._pending[event.process] = number, event.f
-            self._invoked.add((number, event.f))
+            index = owner(self.workloads, Invocation(f=event.f, key=event.key, value=event.value))
+            self._pending[event.process] = index, event.f
+            self._invoked.add((index, event.f))
         elif (done := self._pending.pop(event.process, None)) and event.type is EventType.OK:
-            self.needed -= Counter([done])
+            self.needed -= Counter([done])  # this also removes a count that reaches 0
 
     def remains(self) -> bool:
-        """An operation that has never been invoked may belong to the final reads, as the drain of a queue does."""
-        return not self._invoked.isdisjoint(self.needed)
+        """Ignores operations that were never invoked. They may belong to the final reads, as a queue's drain does."""
+        return any(operation in self._invoked for operation in self.needed)
 
 
 class RoutingClient:
-    """Routes each operation to the client of the workload that owns its key, or else of the `home` workload.
-
-    Clients are opened on first use, with the process numbers in `numbers`.
-    """
+    """Routes each operation to the client of the workload that owns its key, or else of the `home` workload."""
 
     def __init__(
         self,
         workloads: Sequence[Workload],
         factories: Sequence[ClientFactory],
         world: World,
-        numbers: Sequence[int],
+        process_numbers: Sequence[int],
         home: int,
     ) -> None:
         self._workloads = workloads
         self._factories = factories
         self._world = world
-        self._numbers = numbers
+        self._process_numbers = process_numbers
         self._home = home
         self._clients: dict[int, Client] = {}
 
     async def invoke(self, invocation: Invocation) -> Completion:
-        number = owner(self._workloads, invocation)
-        return await self._client(self._home if number is None else number).invoke(invocation)
+        index = owner(self._workloads, invocation)
+        return await self._client(self._home if index is None else index).invoke(invocation)
 
     async def close(self) -> None:
         while self._clients:
             await self._clients.popitem()[1].close()
 
-    def _client(self, number: int) -> Client:
-        if number not in self._clients:
-            self._clients[number] = self._factories[number](self._world, self._numbers[number])
-        return self._clients[number]
+    def _client(self, index: int) -> Client:
+        if index not in self._clients:
+            self._clients[index] = self._factories[index](self._world, self._process_numbers[index])
+        return self._clients[index]

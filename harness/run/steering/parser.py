@@ -247,17 +247,18 @@ def _all_links(node: str, view: ClusterView) -> list[list[str]]:
     return [link for other in _peers(node, view) for link in _both_ways("delay", [node, other])]
 
 
-def _peers(node: str, view: ClusterView) -> Sequence[str]:
-    """Returns the other ends of the links of a node, of a tier, or of a position such as "leader" or "follower-1"."""
-    positions = roles(view.replicas)
-    if node in view.nodes:
-        return [other for other in view.nodes if other != node]
-    if node in positions and (node in view.tiers or not view.several_leaders):
-        supporting = [name for name in view.nodes if name not in view.replicas]
-        return [other for other in (*positions, *supporting) if other != node]
-    if node in view.tiers:
-        return [other for other in view.nodes if other not in view.tiers[node]]
-    return view.nodes  # only the run can tell which node is meant, such as the leader of a group
+def _peers(target: str, view: ClusterView) -> Sequence[str]:
+    """Returns the other ends of the links of a node ("n1"), a tier ("etcd") or a Raft role ("leader", "follower-1")."""
+    if target in view.nodes:
+        return [node for node in view.nodes if node != target]
+    raft_roles = roles(view.replicas)
+    if target in view.tiers:
+        if target not in raft_roles:  # a Raft role takes precedence over a tier of the same name
+            return [node for node in view.nodes if node not in view.tiers[target]]
+    elif target not in raft_roles or view.several_leaders:
+        return view.nodes  # only the run can tell which node is meant, such as the leader of a group
+    other_replicas = [role for role in raft_roles if role != target]
+    return other_replicas + [node for node in view.nodes if node not in view.replicas]
 
 
 def _both_ways(verb: str, pair: Sequence[str]) -> list[list[str]]:

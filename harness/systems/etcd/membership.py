@@ -96,7 +96,7 @@ class EtcdMembership:
         return await self._reconcile() if self._desired_members() else Evidence(effective=True)
 
     async def transfer(self, to: str) -> Evidence:
-        deadline_ns = self._deadline()
+        deadline_ns = self._world.now() + int(PROGRESS_TIMEOUT_S * 1e9)
         requested, last_error = False, ""
         while self._world.now() < deadline_ns:
             try:
@@ -125,26 +125,28 @@ class EtcdMembership:
         removed = {name for names in self._removed.values() for name in names}
         return [name for name in self._nodes if name not in removed]
 
-    def _deadline(self) -> int:
-        return self._world.now() + int(PROGRESS_TIMEOUT_S * 1e9)
-
     async def _reconcile(self) -> Evidence:
         """Applies changes one at a time until the members are the desired ones. Raises ControlError."""
         self._progress_ns = voters_since_ns = self._world.now()
         last_voters: list[str] = []
         while True:
-            async with self._lock:
-                members, changed, last_error = await self._step()
-            if not changed and not last_error:
-                return Evidence(effective=True, details={"members": [member.node for member in members]})
+            members: list[Member] = []
+            failure = None
+            try:
+                async with self._lock:
+                    leader = (await self._leader()).id
+                    members = await self._members(leader)
+                    if not await self._make_next_change(leader, members):
+                        return Evidence(effective=True, details={"members": [member.node for member in members]})
+                self._progress_ns = self._world.now()
+            except (Definite, Indefinite, ServerEnded) as error:
+                failure = error
             voters = [member.node for member in members if not member.learner]
             if voters and voters != last_voters:
                 voters_since_ns, last_voters = self._world.now(), voters
-            if changed:
-                self._progress_ns = self._world.now()
-            elif self._is_late(voters_since_ns):
+            if failure is not None and self._is_late(voters_since_ns):
                 desired = ", ".join(self._desired_members())
-                return Evidence(effective=False, reason=f"the members are not yet {desired}: {last_error}")
+                return Evidence(effective=False, reason=f"the members are not yet {desired}: {failure}")
             await self._world.sleep(POLL_INTERVAL_S)
 
     def _is_late(self, voters_since_ns: int) -> bool:
@@ -153,23 +155,11 @@ class EtcdMembership:
         has_no_progress = now_ns - self._progress_ns >= PROGRESS_TIMEOUT_S * 1e9
         return has_no_progress or now_ns - voters_since_ns >= MAX_RECONCILE_S * 1e9
 
-    async def _step(self) -> tuple[list[Member], bool, str]:
-        """Attempts one change. Returns the members, whether a change was made, and any error."""
-        members: list[Member] = []
-        try:
-            leader = (await self._leader()).id
-            members = await self._members(leader)
-            return members, await self._change(leader, members), ""
-        except (Definite, Indefinite, ServerEnded) as error:
-            return members, False, str(error)
-
-    async def _change(self, leader: str, members: Sequence[Member]) -> bool:
-        """Makes the next membership change, if any.
-
-        The last voter is never removed, because etcd panics if it has only learners."""
+    async def _make_next_change(self, leader: str, members: Sequence[Member]) -> bool:
+        """Returns False if there is nothing to change."""
         desired = self._desired_members()
         leaving = [member for member in members if member.node not in desired or member.id in self._must_remove]
-        if all(member.learner for member in members if member not in leaving):  # no voter would remain
+        if all(member.learner for member in members if member not in leaving):  # etcd panics if no voter remains
             leaving = [member for member in leaving if member.learner]
         learners = [member for member in members if member.learner]
         missing = [name for name in desired if name not in {member.node for member in members}]

@@ -402,6 +402,7 @@ def draw_axis(picture: Drawing, operations: Sequence[Operation], scale: Scale) -
     needs_microseconds = any(after - before < 1_000_000 for before, after in pairwise(moments))
     rows = _Lanes(2)
     for moment in moments:
+        # Times are rounded as in the anomaly's text, unless they are so close that they need more digits.
         text = f"{seconds_text(moment, 6)} s" if needs_microseconds else seconds(moment)
         x = scale.at(moment)
         half_width = SMALL_PX * len(text) / 2 + 4
