@@ -1,10 +1,12 @@
 """The figures of a run, from a history and logs whose every moment is known."""
 
 import json
+from types import SimpleNamespace
 
 import pytest
 
 from raftstorm.checkers.crash_points import REMOVED
+from raftstorm.checkers.invariants.outages import Gap
 from raftstorm.harness.execution.crash_points import Occurrences
 from raftstorm.harness.exploring.real_search import situations
 from raftstorm.harness.exploring.real_search.reach import measure
@@ -93,11 +95,13 @@ def test_an_isolated_leader_is_replaced_and_then_gets_a_snapshot(tmp_path):
     assert (reach.armed, reach.interrupted) == ((("elected", "kill"), ("log never", "kill")), (("elected", "kill"),))
 
 
-def measured(folder, faults=(), *, logs=None, pause=(0, 0), polls=(), failovers=(), **run):
-    """Measures ten seconds with a write every 10 ms. A fault is its times, its effects, and its value and evidence."""
+def measured(folder, faults=(), *, logs=None, pause=(0, 0), polls=(), failovers=(), ticks=1200, **run):
+    """Measures ten seconds with a write in each of the first `ticks` periods of 10 ms.
+
+    A fault is its times, its effects, and its value and evidence."""
     events = [
         {"time": tick * NS // 100 + offset, "process": 0, "type": type, "f": "write", "key": "r0", "value": tick}
-        for tick in range(1200)
+        for tick in range(ticks)
         if not pause[0] * 100 < tick < pause[1] * 100
         for offset, type in ((0, "invoke"), (NS // 500, "ok"))
     ]
@@ -140,16 +144,19 @@ def fault(kind, *effects, evidence=None, **value):
         (fault("partition", "cuts-links", cut=["n1->n2", "n1->n3"], targets=["n1", "n2", "n3"]), "n2", 4.1, OUTAGE),
         (fault("kill", "stops-process"), "n1", 6.0, STEADY),
         (fault("pause", "pauses-process"), "n1", 4.1, CATCH_UP),
+        (fault("restart", "restarts-process"), "n1", 3.0, START_UP),
         (fault("compact"), "n2", 3.0, "compact"),
         (fault("clock", "skews-clock"), "n1", 3.0, STEADY),
     ],
 )
 def test_a_line_belongs_to_the_situation_of_its_node(tmp_path, injected, node, time_s, situation):
-    assert measured(tmp_path, [injected], logs={node: [(time_s, "working")]}).events == {"log working": {situation: 1}}
+    assert measured(tmp_path, [injected], ticks=0, logs={node: [(time_s, "working")]}).events == {
+        "log working": {situation: 1}
+    }
 
 
 def test_of_the_lines_of_one_moment_only_the_last_is_an_event(tmp_path):
-    reach = measured(tmp_path, logs={"n1": [(1, "first"), (1.0005, "second"), (1.002, "third")]})
+    reach = measured(tmp_path, ticks=0, logs={"n1": [(1, "first"), (1.0005, "second"), (1.002, "third")]})
     assert [*reach.events] == ["log second", "log third"]
 
 
@@ -170,7 +177,7 @@ def test_a_crash_point_counts_after_the_first_sync_unless_it_is_routine_or_its_f
 def test_in_a_cluster_of_several_roles_each_event_has_its_own(tmp_path, roles, expected):
     nodes = [{"name": f"n{number}", "role": role} for number, role in enumerate(roles, start=1)]
     logs = {"n1": [(1, "both")], "n2": [(1, "both"), (2, "redo")]}
-    assert measured(tmp_path, logs=logs, nodes=nodes, topology=nodes).event_roles == expected
+    assert measured(tmp_path, ticks=0, logs=logs, nodes=nodes, topology=nodes).event_roles == expected
 
 
 @pytest.mark.parametrize(("is_idle", "stalled_s", "served_per_s"), [(False, 5, 100), (True, 0.002, 50)])
@@ -192,7 +199,7 @@ def test_a_pause_of_the_load_is_no_stall(tmp_path, is_idle, stalled_s, served_pe
 def test_only_an_undisturbed_outage_of_the_leader_measures_a_failover(
     tmp_path, injected, failover, failovers_s, unanswered_s
 ):
-    reach = measured(tmp_path, [injected], failovers=[Failover(fault="f1", **failover)])
+    reach = measured(tmp_path, [injected], ticks=0, failovers=[Failover(fault="f1", **failover)])
     assert (reach.failovers_s, reach.unanswered_s) == (failovers_s, unanswered_s)
 
 
@@ -220,4 +227,82 @@ def test_the_followers_are_those_that_polls_saw_and_the_build_is_what_was_tested
 
 @pytest.mark.parametrize("phases", [[], [{"name": "main"}]])
 def test_a_run_without_a_main_phase_has_no_figures(tmp_path, phases):
-    assert measured(tmp_path, phases=phases) is None
+    assert measured(tmp_path, ticks=0, phases=phases) is None
+
+
+ROLES = [{"name": "n1", "role": "api"}, {"name": "n2", "role": "db"}]
+
+
+@pytest.mark.parametrize(
+    ("injected", "connections", "hits"),
+    [
+        (fault("kill"), [], {"api": ("kill",)}),
+        (fault("kill", child=True), [], {"api": ("child kill",)}),
+        (fault("reset", links=["n2->n1"], silent=True), [], {"db to api": ("silent drop",)}),
+        (fault("partition", cut=["n2->n1"]), [["api", "db"]], {"api to db": ("partition",)}),
+        (fault("partition", cut=["n2->n1"]), [["api", "db"], ["db", "api"]], {"db to api": ("partition",)}),
+    ],
+)
+def test_a_fault_hits_a_role_or_a_connection_in_the_direction_of_its_calls(tmp_path, injected, connections, hits):
+    assert measured(tmp_path, [injected], ticks=0, nodes=ROLES, topology=ROLES, connections=connections).hits == hits
+
+
+def test_a_cluster_of_one_role_has_no_hits(tmp_path):
+    assert measured(tmp_path, [fault("kill")], ticks=0).hits == {}
+
+
+def test_an_unfinished_main_phase_lasts_until_the_last_event(tmp_path):
+    assert measured(tmp_path, [fault("kill")], ticks=0, phases=[{"name": "main", "begin": NS}]).seconds == 3.2
+
+
+def with_history(tmp_path, events):
+    """Measures a history with one event each second."""
+    folder = create(tmp_path, "run")
+    folder.save_run({"nodes": ROLES, "topology": ROLES, "phases": [{"name": "main", "begin": 0, "end": 10 * NS}]})
+    folder.history_path.write_text(
+        lines({"index": index, "time": index * NS, **event} for index, event in enumerate(events))
+    )
+    script = Script((ScriptedFault(0, 1, "partition", episode="cut"),))
+    return measure(folder, [], script, [Episode("family", "cut", [])])
+
+
+@pytest.mark.parametrize(("f", "outcome"), [("read", "ok"), ("write", "info")])
+def test_neither_a_read_nor_a_timeout_counts_as_a_write(tmp_path, f, outcome):
+    events = [{"process": 0, "type": type, "f": f, "key": "r0", "value": 1} for type in ("invoke", outcome)]
+    assert with_history(tmp_path, events).writes == 0
+
+
+@pytest.mark.parametrize(("outcome", "packets", "counts"), [("ok", 1, True), ("ok", 0, False), ("fail", 1, False)])
+def test_a_fault_counts_only_if_it_took_effect_and_met_traffic(tmp_path, outcome, packets, counts):
+    begin = {"process": "nemesis", "f": "partition", "fault": "f1", "value": {"action": "begin", "cut": ["n1->n2"]}}
+    reach = with_history(
+        tmp_path, [begin | {"type": "invoke"}, begin | {"type": outcome, "evidence": {"affected": {"n1->n2": packets}}}]
+    )
+    assert (bool(reach.hits), reach.episodes[0].complete) == (counts, counts)
+
+
+def test_a_crash_point_during_an_outage_needs_no_fault(tmp_path, monkeypatch):
+    monkeypatch.setattr(situations, "read_crash_points", lambda _: [Occurrences("n2", "sync wal", 1, (3 * NS,))])
+    assert measured(tmp_path, [fault("kill", "stops-process")], ticks=0).events == {"disk sync wal": {STEADY: 1}}
+
+
+def test_another_fault_explains_a_line_better_than_an_outage(tmp_path):
+    reach = measured(tmp_path, [fault("kill", "stops-process"), fault("compact")], ticks=0, logs={"n2": [(3, "done")]})
+    assert reach.events == {"log done": {"compact": 1}}
+
+
+def test_crash_points_with_several_unsynced_changes_are_dropped_first(monkeypatch):
+    monkeypatch.setattr(situations, "MAX_EVENTS", 1)
+    one, two = "disk sync wal; unsynced: creating a", "disk sync wal; unsynced: creating a, creating b"
+    events = [situations.TimedEvent(None, "n1", event) for event in (two, two, two, "log rare", one, one)]
+    assert situations.count_events(events, [], [], Gap(0, NS)) == {one: {STEADY: 2}}
+
+
+PRECISE, COARSE = SimpleNamespace(time=0, resolution=1), SimpleNamespace(time=0, resolution=NS)
+
+
+@pytest.mark.parametrize("stamps", [(None, PRECISE), (PRECISE, None), (COARSE, COARSE)])
+def test_lines_without_precise_timestamps_are_separate_events(stamps):
+    log = [SimpleNamespace(text="saved", time=None, timestamp=stamp) for stamp in stamps]
+    run = SimpleNamespace(nodes=["n1"], log_lines=lambda node: log)
+    assert situations.logged_events(run, "n1", Gap(0, NS)) == [(None, "n1", "log saved")] * 2

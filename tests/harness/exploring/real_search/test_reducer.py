@@ -1,0 +1,178 @@
+"""The time that a reduction gets, what it tells the shrinker, and what it keeps. The shrinker is a mock."""
+
+from itertools import count
+from math import inf
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.exploring.bugs import Reduction
+from raftstorm.harness.exploring.real_search import reduction
+from raftstorm.harness.exploring.real_search.reduction import Reducer
+from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.exploring.real_shrink.search import Rate
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial
+from raftstorm.harness.exploring.search_store import SearchSettings, create_search
+from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.harness.nemesis.power import TORN_ON_ONE
+from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.storage.store import RunFolder
+from tests.harness.exploring.real_search.contexts import cluster
+
+OVERHEAD_S = 8
+"""With this, a round takes 20 s."""
+KILL, POWER = ("fault", "kill", "restart"), ("fault", "power", "power failure", "restart")
+
+
+def lost(workload="set", after=KILL):
+    return Finding(f"{workload}: checker", "lost", "7 is gone", after=(after,))
+
+
+def crash(after, **fields):
+    return Finding("server-exits", "node-failed", "panic", "nodes-keep-running", after=(after,), **fields)
+
+
+def runs_with(*findings):
+    return [
+        Outcome(number=number, seed=1, verdict=Verdict.INVALID, findings=(finding,))
+        for number, finding in enumerate(findings)
+    ]
+
+
+TRIED = Reduction(source=99, failure=lost().failure, trials=1)
+
+
+@pytest.mark.parametrize(
+    ("budget_s", "now_s", "workloads", "earlier", "seconds"),
+    [
+        pytest.param(1800, 0, "", [], None, id="no failure"),
+        pytest.param(90, 0, "set", [], None, id="a third is less than two rounds"),
+        pytest.param(1800, 0, "set", [], 300, id="half of the third is reserved"),
+        pytest.param(1800, 1100, "set", [], 600, id="nothing is reserved near the end"),
+        pytest.param(1800, 0, "set queue lock bank", [], 200, id="at most three symptoms share the time"),
+        pytest.param(450, 0, "set", [], 100, id="a new symptom takes from the reserve"),
+        pytest.param(450, 0, "set", [TRIED], None, id="an old symptom waits"),
+        pytest.param(inf, 100, "set", [], None, id="too early without a limit"),
+        pytest.param(inf, 300, "set", [], 150, id="a third of the time until the reduction ends"),
+    ],
+)
+def test_the_time_limit_of_a_reduction(budget_s, now_s, workloads, earlier, seconds):
+    reducer = Reducer(None, None, None, BatchProgress(now_s=lambda: now_s, budget_s=budget_s), earlier)
+    due = reducer.due(runs_with(*map(lost, workloads.split())), OVERHEAD_S)
+    assert (due and round(due.seconds)) == seconds
+    assert due is None or due.target.failures == [due.occurrence.failure]
+
+
+@pytest.fixture
+def shrinker(monkeypatch):
+    """The mock of the shrinker's class. By default it finds no schedule."""
+    mock = Mock(return_value=SimpleNamespace(shrink=lambda: None, trials=[]))
+    monkeypatch.setattr(reduction, "RealShrinker", mock)
+    monkeypatch.setattr(reduction, "plan_trial", lambda trial: None)
+    monkeypatch.setattr(reduction, "read_recording", lambda *_: Recording(faults=(), length_s=30))
+    monkeypatch.setattr(RunFolder, "verdict", lambda folder: {})
+    return mock
+
+
+@pytest.fixture
+def reducer(tmp_path, shrinker):
+    store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, version=""))
+    kinds = {"kill": SimpleNamespace(variants=["all"]), "power": SimpleNamespace(variants=["all", TORN_ON_ONE])}
+    return Reducer(cluster(kinds=kinds).space, store, None, BatchProgress(now_s=lambda: 0, budget_s=1800), [])
+
+
+def reduce(reducer, finding):
+    runs = runs_with(finding)
+    return [outcome for _, outcome in reducer.reduce(reducer.due(runs, OVERHEAD_S), runs, OVERHEAD_S, count(10))]
+
+
+@pytest.mark.parametrize(
+    ("finding", "needs_faults", "harsher_crashes", "trial_s"),
+    [
+        (lost(), True, {"kill": "all"}, 18),
+        (lost("queue", ("fault", "kill")), False, {}, 18),
+        (lost(after=("no fault",)), False, {}, 18),
+        (crash(POWER), False, {}, 12),
+        (crash((*POWER, "kill"), cannot_restart=True), True, {"power": TORN_ON_ONE}, 12),
+    ],
+)
+def test_what_the_shrinker_may_try_after_one_reduction_in_the_set_workload(
+    reducer, shrinker, finding, needs_faults, harsher_crashes, trial_s
+):
+    reducer.reductions.append(TRIED)
+    reduce(reducer, finding)
+    recording = Recording(faults=(), length_s=30, needs_faults=needs_faults, harsher_crashes=harsher_crashes)
+    assert (shrinker.call_args.args[3], shrinker.call_args.kwargs["trial_s"]) == (recording, trial_s)
+
+
+def test_no_torn_write_is_tried_if_the_run_struck_at_a_crash_point(reducer, shrinker, monkeypatch):
+    recording = Recording(faults=[SimpleNamespace(pinned_steps=[{"on": "disk"}])], length_s=30)
+    monkeypatch.setattr(reduction, "read_recording", lambda *_: recording)
+    reduce(reducer, crash(POWER, cannot_restart=True))
+    assert shrinker.call_args.args[3].harsher_crashes == {}
+
+
+def test_a_reduction_leaves_less_time_for_the_next(reducer, shrinker):
+    shrinker.return_value.shrink = lambda: setattr(reducer.progress, "now_s", lambda: 200)
+    reduce(reducer, lost())
+    assert reducer.due(runs_with(lost("queue")), OVERHEAD_S).seconds == (600 - 200) / 2
+
+
+@pytest.mark.parametrize(
+    ("rate", "is_interrupted", "journal", "kept"),
+    [
+        (Rate(1, 2), False, ["reduced/1/trial-2"], ["trial-2"]),
+        (Rate(0, 1), True, ["reduced/1/trial-2"], ["trial-2"]),
+        (Rate(0, 2), False, [""], []),
+        (Rate(0, 2), True, [], []),
+    ],
+)
+def test_a_schedule_and_its_run_are_kept_unless_it_never_failed_again(
+    reducer, shrinker, monkeypatch, rate, is_interrupted, journal, kept
+):
+    folder = reducer.store.folder / "reduced/1"
+    (folder / "trial-1").mkdir(parents=True)  # left by a killed search
+
+    def shrink():
+        for name in ("trial-1", "trial-2"):
+            (folder / name).mkdir(parents=True)
+        return SimpleNamespace(rate=rate, example=SimpleNamespace(path=folder / "trial-2"))
+
+    schedule = ShortSchedule(failure=lost().failure, text="", options={}, size="", failed=rate.failed, runs=rate.runs)
+    reproducers = []
+    monkeypatch.setattr(reduction, "short_schedule_of", lambda *_: schedule)
+    monkeypatch.setattr(reduction, "keep_as_test", lambda run, *_: reproducers.append(run.path.name))
+    shrinker.return_value.shrink = shrink
+    reducer.progress.interrupted = lambda: is_interrupted
+    reduce(reducer, lost())
+    assert (
+        [each.run for each in reducer.store.reductions.read()] == [each.run for each in reducer.reductions] == journal
+    )
+    assert [path.name for path in folder.iterdir()] == reproducers == kept
+
+
+def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
+    reducer, shrinker, tmp_path, monkeypatch
+):
+    unknown_class = (*POWER, "kill")
+    new_class, new_symptom = lost(after=POWER), lost("queue", unknown_class)
+    shown = runs_with(lost(), lost(after=unknown_class), new_class, new_class, new_symptom, new_symptom)
+    trial = RunFolder(tmp_path / "trial")
+    trial.path.mkdir()
+    trial.save_run({"name": "trial"})
+    shrinker.return_value.trials = [FinishedTrial(each.number, None, trial.path, each, []) for each in shown]
+    checked, lines = [], []
+    monkeypatch.setattr(reduction, "check_run", lambda folder: checked.append(folder.run()["name"]))
+    reducer.progress.echo = lines.append
+    runs = reduce(reducer, lost())
+    assert [(run.number, *run.findings) for run in runs] == [(10, new_class), (11, new_symptom)]
+    assert checked == [reducer.store.run_path(run).name for run in runs]
+    assert lines == [
+        "reducing lost of run 0, for up to 300 s",
+        "  no schedule was found",
+        "trial 2 has shown a new failure, and is kept as run 10",
+        "trial 4 has shown a new failure, and is kept as run 11",
+    ]
