@@ -1,14 +1,19 @@
-"""Reconstructs when each fault was active, by pairing the nemesis's events by fault id.
+"""Reconstructs when each fault was active, in two steps.
 
-A fault has up to four events in the history. `FaultInterval` names them as follows:
+1. `fault_intervals` groups the nemesis's events by fault id. A fault has up to four: `begin`, `begun`, `end`, `ended`.
+2. `FaultInterval.locate` finds its *onset*, the time between `begin` and `begun` at which it took effect on each node.
 
-    begin   the request to inject it        begun   the result of the injection
-    end     the request to heal it          ended   the result of the healing
+For example, a kill of n1 has these events and times:
 
-The fault takes effect at some time between `begin` and `begun`, which may be seconds apart. That time is its *onset*.
-The onset is narrowed down for each node by the fault's evidence, by the servers' exits, and by the requests that they
-still served. The fault then counts as active until its healing is confirmed, or else until the run ends. A fault that
-had no effect was never active.
+    1.0 s   `begin`: the injection is requested     `requested_ns`
+    1.4 s   the last request that n1 serves         `from_ns`, the earliest possible onset
+    1.5 s   n1 is seen to have exited               `confirmed_ns`, the latest possible onset
+    3.0 s   `begun`: the injection has succeeded
+    8.0 s   `end`: the healing is requested         the earliest possible `release`
+    9.0 s   `ended`: the healing has succeeded      `until_ns`, the latest possible `release`
+
+The fault may have been active from 1.4 s to 9.0 s (`overlaps`), and surely was from 1.5 s to 8.0 s (`surely_ns`). A
+fault that is never healed is active until the run ends, and one that had no effect is never active.
 """
 
 from __future__ import annotations
@@ -25,12 +30,11 @@ from raftstorm.checkers.operations.operation import Operation
 TOOK_EFFECT: Final = "took_effect_ns"
 """The evidence key of the two times between which an injection or a healing acted, on one node or on all."""
 FORCED: Final = "forced"
-"""The evidence key that is true if a server outlasted the grace period of its stop signal, and was killed."""
+"""The evidence key of every graceful stop. It is true if the server outlasted its grace period, and was killed."""
 PRECISE_NS: Final = 200_000_000
 """A time that is known to within this is printed as one number."""
 KILLED: Final = 137
 """The exit code of a process that received SIGKILL."""
-_HALTING: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS})
 HEAL: Final = "heal"
 """The nemesis event that heals all faults at the end of the main phase."""
 NEVER_NS: Final = 1 << 62
@@ -70,6 +74,19 @@ class Moment(NamedTuple):
         if self.is_precise:
             return f"at {self.latest / 1e9:.1f} s"
         return f"sometime between {self.earliest / 1e9:.1f} s and {self.latest / 1e9:.1f} s"
+
+
+def _node_evidence(evidence: Any, node: str) -> Mapping[str, Any]:
+    on_node = evidence.get(node) if isinstance(evidence, dict) else None
+    return on_node if isinstance(on_node, dict) else {}
+
+
+def _narrow_by_evidence(moment: Moment, result: Event | None, node: str) -> Moment:
+    """Narrows a moment by the times that the result of an injection or a healing records."""
+    if result is None or not isinstance(result.evidence, dict):
+        return moment
+    times = _node_evidence(result.evidence, node).get(TOOK_EFFECT) or result.evidence.get(TOOK_EFFECT)
+    return moment.within(*times) if isinstance(times, list) and len(times) == 2 else moment
 
 
 @dataclass
@@ -139,20 +156,40 @@ class FaultInterval:
         """Returns what the injection observed on a node."""
         return _node_evidence(self.begun.evidence, node) if self.begun else {}
 
+    # The times of the fault, from its request to its healing.
+
     @property
     def requested_ns(self) -> int:
         return self.events[0].time if self.events else 0
 
-    def onset(self, node: str | None = None) -> Moment:
-        """Returns when the fault took effect on a node, or by default on its targets as a whole.
+    @property
+    def from_ns(self) -> int:
+        """The earliest time at which the fault may have been active."""
+        return min((onset.earliest for onset in self.onsets.values()), default=self.requested_ns)
 
-        If the injection was not confirmed, that is the time of the request."""
+    def onset(self, node: str | None = None) -> Moment:
+        """Returns when the fault took effect on a node, or by default on its targets as a whole."""
         if node in self.onsets:
             return self.onsets[node]
         if self.onsets:
             return Moment(self.from_ns, max(onset.latest for onset in self.onsets.values()))
-        latest_ns = self.begun.time if self.begun and self.effective else self.requested_ns
-        return Moment(self.requested_ns, latest_ns)
+        if self.begun is not None and self.effective:  # `locate` has not run
+            return Moment(self.requested_ns, self.begun.time)
+        return Moment(self.requested_ns, self.requested_ns)
+
+    @property
+    def confirmed_ns(self) -> int | None:
+        """When the fault was certainly in effect on all its targets, or None if that remained uncertain."""
+        return self.onset().latest if self.effective else None
+
+    def to_ns(self, end_ns: int) -> int:
+        """Returns when healing was confirmed, or `end_ns` if it never was."""
+        return max(end_ns, self.from_ns) if self.healed is None else self.healed.time
+
+    @property
+    def until_ns(self) -> int:
+        """When healing was confirmed, or NEVER_NS."""
+        return self.to_ns(NEVER_NS)
 
     def release(self, end_ns: int, node: str = _WHOLE_FAULT) -> Moment:
         """Returns when the fault stopped acting on a node, or by default on all. That is `end_ns` if it never did."""
@@ -161,20 +198,14 @@ class FaultInterval:
             return Moment(healed_ns, healed_ns)
         return _narrow_by_evidence(Moment(self.end.time, max(self.end.time, healed_ns)), self.ended, node)
 
-    @property
-    def from_ns(self) -> int:
-        """The earliest time at which the fault may have been active."""
-        return min((onset.earliest for onset in self.onsets.values()), default=self.requested_ns)
+    def surely_ns(self, end_ns: int) -> tuple[int, int]:
+        """Returns the start and the end of the period in which the fault was certainly active on all its targets."""
+        start_ns = self.onset().latest
+        return start_ns, max(start_ns, self.release(end_ns).earliest)
 
-    @property
-    def confirmed_ns(self) -> int | None:
-        """When the fault was certainly in effect on all its targets, or None if that remained uncertain."""
-        return self.onset().latest if self.effective else None
-
-    @property
-    def until_ns(self) -> int:
-        """When healing was confirmed, or NEVER_NS."""
-        return self.to_ns(NEVER_NS)
+    def overlaps(self, begin_ns: int, end_ns: int) -> bool:
+        """Returns True if the fault may have been active at any time in a period."""
+        return self.in_force and self.from_ns <= end_ns and self.until_ns >= begin_ns
 
     @property
     def noun(self) -> str:
@@ -186,82 +217,42 @@ class FaultInterval:
         """Names the fault in a sentence, as in "the power failure at 18.1 s". Only the final restart has no id."""
         return f"the {self.noun} {self.onset()}" if self.id else "the final restart"
 
-    def to_ns(self, end_ns: int) -> int:
-        """Returns when healing was confirmed, or `end_ns` if it never was."""
-        return max(end_ns, self.from_ns) if self.healed is None else self.healed.time
-
-    def surely_ns(self, end_ns: int) -> tuple[int, int]:
-        """Returns the start and the end of the period in which the fault was certainly active on all its targets."""
-        start_ns = self.onset().latest
-        return start_ns, max(start_ns, self.release(end_ns).earliest)
-
-    def overlaps(self, begin_ns: int, end_ns: int) -> bool:
-        """Returns True if the fault may have been active at any time in a period."""
-        return self.in_force and self.from_ns <= end_ns and self.until_ns >= begin_ns
-
     def locate(self, operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()) -> None:
         """Fills in `onsets`. `operations` are in the order of their invocations, and `exits` are those of run.json."""
-        if self.begun is None or not self.effective:
-            return
-        injection = Moment(self.requested_ns, self.begun.time)
-        for node in self.names("targets") or [_WHOLE_FAULT]:
-            onset = _narrow_by_evidence(injection, self.begun, node)
-            evidence = self.evidence_on(node)
-            if FORCED in evidence:  # only a graceful stop records this key
-                onset = _narrow_by_stop_signal(onset, evidence, injection.latest)
-            elif self._only_halts_servers():
-                onset = _narrow_by_exits(onset, node, exits)
-                onset = self._narrow_by_requests(onset, node, operations)
-            self.onsets[node] = onset
+        if self.effective:
+            for node in self.names("targets") or [_WHOLE_FAULT]:
+                self.onsets[node] = self._find_onset(node, operations, exits)
 
-    def _only_halts_servers(self) -> bool:
-        """Returns True for a kill, a pause or a power failure that has no further effect."""
+    def _find_onset(self, node: str, operations: Sequence[Operation], exits: Sequence[Mapping[str, Any]]) -> Moment:
+        """Starts with the whole duration of the injection, and narrows it by one observation after another."""
+        assert self.begun is not None
+        onset = _narrow_by_evidence(Moment(self.requested_ns, self.begun.time), self.begun, node)
+
+        # A graceful stop takes effect with its signal, which was sent at least `waited_s` before the injection ended.
+        evidence = self.evidence_on(node)
+        is_graceful_stop = FORCED in evidence
+        if is_graceful_stop:
+            waited_s = evidence.get("waited_s")
+            return onset.within(0, self.begun.time - round(waited_s * 1e9)) if isinstance(waited_s, float) else onset
+
+        # A kill, a pause or a power failure takes effect when the server exits, and after the last request it served.
         effects = self.effects - {Effect.LOSES_UNSYNCED_DATA}
-        return bool(effects) and effects <= _HALTING
-
-    def _narrow_by_requests(self, onset: Moment, node: str, operations: Sequence[Operation]) -> Moment:
-        """Moves the earliest onset to the last request that the node served, since it was still running then.
-
-        This assumes that a request was served by the node that the history names."""
-        if onset.earliest == onset.latest:
-            return onset
-        healing_ns = NEVER_NS if self.end is None else self.end.time
-        first = bisect_left(operations, onset.earliest, key=lambda op: op.invoke.time)
-        last = bisect_left(operations, healing_ns, key=lambda op: op.invoke.time)
-        served_ns = [
-            op.invoke.time
-            for op in operations[first:last]
-            if op.outcome is EventType.OK and op.node == node and op.done_ns < healing_ns
-        ]
-        return onset.within(max(served_ns, default=0), NEVER_NS)
-
-
-def _node_evidence(evidence: Any, node: str) -> Mapping[str, Any]:
-    on_node = evidence.get(node) if isinstance(evidence, dict) else None
-    return on_node if isinstance(on_node, dict) else {}
-
-
-def _narrow_by_stop_signal(onset: Moment, evidence: Mapping[str, Any], injected_ns: int) -> Moment:
-    """A graceful stop takes effect with its signal, which was sent at least `waited_s` before the injection ended."""
-    waited_s = evidence.get("waited_s")
-    if not isinstance(waited_s, float):
+        if effects and effects <= {Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS}:
+            for exited in exits:
+                if exited.get("node") == node and exited.get("code") == KILLED:
+                    onset = onset.within(exited.get("earliest"), exited.get("time"))
+            if onset.earliest != onset.latest:
+                healing_ns = NEVER_NS if self.end is None else self.end.time
+                onset = onset.within(_last_served_ns(operations, node, onset.earliest, healing_ns), NEVER_NS)
         return onset
-    return onset.within(0, injected_ns - round(waited_s * 1e9))
 
 
-def _narrow_by_evidence(moment: Moment, result: Event | None, node: str) -> Moment:
-    """Narrows a moment by the times that the result of an injection or a healing records."""
-    if result is None or not isinstance(result.evidence, dict):
-        return moment
-    times = _node_evidence(result.evidence, node).get(TOOK_EFFECT) or result.evidence.get(TOOK_EFFECT)
-    return moment.within(*times) if isinstance(times, list) and len(times) == 2 else moment
-
-
-def _narrow_by_exits(onset: Moment, node: str, exits: Sequence[Mapping[str, Any]]) -> Moment:
-    for exited in exits:
-        if exited.get("node") == node and exited.get("code") == KILLED:
-            onset = onset.within(exited.get("earliest"), exited.get("time"))
-    return onset
+def _last_served_ns(operations: Sequence[Operation], node: str, begin_ns: int, end_ns: int) -> int:
+    """Returns when the last request was sent that a node served in a period, or 0. It trusts the history's `node`."""
+    first = bisect_left(operations, begin_ns, key=lambda op: op.invoke.time)
+    last = bisect_left(operations, end_ns, key=lambda op: op.invoke.time)
+    served = (op for op in operations[first:last] if op.outcome is EventType.OK and op.node == node)
+    return max((op.invoke.time for op in served if op.done_ns < end_ns), default=0)
 
 
 F = TypeVar("F", bound=FaultInterval)
@@ -287,15 +278,6 @@ def fault_intervals(
     return list(faults.values())
 
 
-def injected_faults(
-    nemesis: Iterable[Event], operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()
-) -> list[FaultInterval]:
-    """Returns the faults whose injection completed with an effect or an unknown result, in the order of completion."""
-    faults = fault_intervals(nemesis, FaultInterval, operations, exits)
-    injected = [fault for fault in faults if fault.begun and fault.in_force]
-    return sorted(injected, key=lambda fault: fault.begun.index if fault.begun else 0)
-
-
 def _attach(fault: FaultInterval, event: Event) -> None:
     fault.recorded.append(event)
     value = event.value if isinstance(event.value, dict) else {}
@@ -312,3 +294,12 @@ def _attach(fault: FaultInterval, event: Event) -> None:
         fault.begin = event
     else:
         fault.begun = event
+
+
+def injected_faults(
+    nemesis: Iterable[Event], operations: Sequence[Operation] = (), exits: Sequence[Mapping[str, Any]] = ()
+) -> list[FaultInterval]:
+    """Returns the faults whose injection completed with an effect or an unknown result, in the order of completion."""
+    faults = fault_intervals(nemesis, FaultInterval, operations, exits)
+    injected = [fault for fault in faults if fault.begun and fault.in_force]
+    return sorted(injected, key=lambda fault: fault.begun.index if fault.begun else 0)

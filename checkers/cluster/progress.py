@@ -4,7 +4,13 @@ A run uses these classes to decide how long to wait, and the check uses them aga
 
 `Backlog` follows work. A request is an `add` of an element to a set. It is *accepted* when the add succeeds, and
 *complete* once any read shows the element; in between, it is *waiting*. A *pause* is a period without an active fault
-in which some request is waiting and none completes.
+in which some request is waiting and none completes. For example:
+
+    1 s   "a" is accepted, and waits
+    2 s   "b" is sent and accepted, and waits
+    3 s   a read shows "b". The work has *advanced*. "b" has *overtaken* "a", which may be lost rather than late.
+    4 s   "c" is accepted. A pause counts from the oldest waiting request that is not overtaken, if there is one.
+    9 s   a read shows no "c". The pause has lasted for 5 s. The next advance or fault ends it.
 
 `ReplicaLag` follows replicas. A replica pauses while it answers status polls but applies none of its leader's entries.
 """
@@ -112,8 +118,9 @@ class Backlog:
         self._min_pause_ns = min_pause_s * NS
         self._final_reads_ns: int | None = None
         self._invocations: dict[int | str, Event] = {}
-        self._requests: defaultdict[Key, dict[Hashable, _Request]] = defaultdict(dict)
-        self._complete: defaultdict[Key, set[Hashable]] = defaultdict(set)
+        self._incomplete: defaultdict[Key, dict[Hashable, _Request]] = defaultdict(dict)
+        """The requests that were sent, whether accepted or not, by set and element."""
+        self._complete_or_removed: defaultdict[Key, set[Hashable]] = defaultdict(set)
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
@@ -132,54 +139,6 @@ class Backlog:
             elif event.f == "read" and event.read is not None:
                 self._observe_read(invoke, event)
 
-    def waiting(self) -> dict[Key, list[int]]:
-        """Returns the times at which the waiting requests were accepted, by key."""
-        times: dict[Key, list[int]] = {}
-        for request in self._waiting():
-            times.setdefault(request.invoke.key, []).append(request.accepted_ns)
-        return times
-
-    def pause(self) -> Pause | None:
-        """Returns the current pause, however short it is."""
-        waiting = self._waiting()
-        quiet_ns = self.quiet.since_ns
-        expected_since_ns: int | None = self.advanced.latest
-        if self.advanced == NO_ADVANCE:  # some systems show no work until the hook `before_final_reads` has run
-            expected_since_ns = self._final_reads_ns
-        if not waiting or quiet_ns is None or expected_since_ns is None:
-            return None
-        not_overtaken = self._without_overtaken(waiting)
-        oldest = min(not_overtaken or waiting, key=lambda request: request.accepted_ns)
-        since_ns = max(quiet_ns, expected_since_ns, oldest.accepted_ns)
-        # Work on any key would end the pause, so it is proven only up to the time by which every key was last read.
-        until_ns = min(self.reads[request.invoke.key].time for request in waiting)
-        return Pause(
-            since_ns=since_ns,
-            until_ns=max(since_ns, until_ns),
-            quiet_ns=quiet_ns,
-            advanced=self.advanced,
-            waiting=len(waiting),
-            is_stall=bool(not_overtaken),
-            operations=(oldest.invoke.index, self.reads[oldest.invoke.key].index),
-        )
-
-    def is_behind(self, now_ns: int) -> bool:
-        """Returns True if the workers have yet to get to a request that was accepted a while ago."""
-        requests = self._without_overtaken(self._waiting())
-        return any(request.invoke.time < now_ns - IN_PROGRESS_NS for request in requests)
-
-    def has_stalled(self, limit_s: float) -> bool:
-        pause = self.pause()
-        return pause is not None and pause.is_stall and pause.length_s >= limit_s
-
-    def _waiting(self) -> list[_Request]:
-        tracked_keys = [key for key in self._requests if key in self.reads]
-        requests = [request for key in tracked_keys for request in self._requests[key].values()]
-        return [request for request in requests if request.is_accepted]
-
-    def _without_overtaken(self, waiting: list[_Request]) -> list[_Request]:
-        return [request for request in waiting if request.accepted_ns >= self.newest_complete_ns]
-
     def _observe_invocation(self, event: Event) -> None:
         if event.final and self._final_reads_ns is None:
             self._final_reads_ns = event.time
@@ -187,13 +146,13 @@ class Backlog:
             return
         element = canonical(event.value)
         if event.f == "remove":  # no read need show the element any more
-            self._complete[event.key].add(element)
-            self._requests[event.key].pop(element, None)
-        elif element not in self._complete[event.key]:
-            self._requests[event.key].setdefault(element, _Request(event))
+            self._complete_or_removed[event.key].add(element)
+            self._incomplete[event.key].pop(element, None)
+        elif element not in self._complete_or_removed[event.key]:
+            self._incomplete[event.key].setdefault(element, _Request(event))
 
     def _accept(self, invoke: Event, time_ns: int) -> None:
-        request = self._requests[invoke.key].get(canonical(invoke.value))
+        request = self._incomplete[invoke.key].get(canonical(invoke.value))
         if request is not None and not request.is_accepted:
             request.invoke = invoke
             request.is_accepted = True
@@ -204,18 +163,18 @@ class Backlog:
         if not isinstance(response.value, list | tuple):
             return
         key = invoke.key
-        if requests := self._requests[key]:
+        if requests := self._incomplete[key]:
             new_elements = requests.keys() & map(canonical, response.value)
             if new_elements:
-                self._complete_requests(key, new_elements, response.time)
+                self._advance(key, new_elements, response.time)
         if key not in self.reads or self.reads[key].time <= invoke.time:
             self.reads[key] = invoke
 
-    def _complete_requests(self, key: Key, elements: set[Hashable], seen_ns: int) -> None:
+    def _advance(self, key: Key, elements: set[Hashable], seen_ns: int) -> None:
         """Records that a read has shown these elements for the first time."""
         self._end_pause(seen_ns)
-        self._complete[key] |= elements
-        requests = [self._requests[key].pop(element) for element in elements]
+        self._complete_or_removed[key] |= elements
+        requests = [self._incomplete[key].pop(element) for element in elements]
         for request in requests:
             accepted_ns = request.accepted_ns or seen_ns  # the add may still be in progress
             self.latencies_ns.append((accepted_ns, seen_ns))
@@ -235,6 +194,57 @@ class Backlog:
         if pause is not None and pause.until_ns - pause.since_ns >= self._min_pause_ns:
             self.pauses.append(pause)
 
+    def _waiting_requests(self) -> list[_Request]:
+        tracked_keys = [key for key in self._incomplete if key in self.reads]
+        requests = [request for key in tracked_keys for request in self._incomplete[key].values()]
+        return [request for request in requests if request.is_accepted]
+
+    def _without_overtaken(self, waiting: list[_Request]) -> list[_Request]:
+        return [request for request in waiting if request.accepted_ns >= self.newest_complete_ns]
+
+    def waiting(self) -> dict[Key, list[int]]:
+        """Returns the times at which the waiting requests were accepted, by key."""
+        times: dict[Key, list[int]] = {}
+        for request in self._waiting_requests():
+            times.setdefault(request.invoke.key, []).append(request.accepted_ns)
+        return times
+
+    def pause(self) -> Pause | None:
+        """Returns the current pause, however short it is."""
+        waiting = self._waiting_requests()
+        quiet_ns = self.quiet.since_ns
+        if not waiting or quiet_ns is None:
+            return None
+        if self.advanced != NO_ADVANCE:
+            work_due_ns = self.advanced.latest
+        elif self._final_reads_ns is not None:
+            work_due_ns = self._final_reads_ns
+        else:  # some systems show no work until the hook `before_final_reads` has run
+            return None
+        not_overtaken = self._without_overtaken(waiting)
+        oldest = min(not_overtaken or waiting, key=lambda request: request.accepted_ns)
+        since_ns = max(quiet_ns, work_due_ns, oldest.accepted_ns)
+        # Work on any key would end the pause, so it is proven only up to the time by which every key was last read.
+        until_ns = min(self.reads[request.invoke.key].time for request in waiting)
+        return Pause(
+            since_ns=since_ns,
+            until_ns=max(since_ns, until_ns),
+            quiet_ns=quiet_ns,
+            advanced=self.advanced,
+            waiting=len(waiting),
+            is_stall=bool(not_overtaken),
+            operations=(oldest.invoke.index, self.reads[oldest.invoke.key].index),
+        )
+
+    def is_behind(self, now_ns: int) -> bool:
+        """Returns True if the workers have yet to get to a request that was accepted a while ago."""
+        requests = self._without_overtaken(self._waiting_requests())
+        return any(request.invoke.time < now_ns - IN_PROGRESS_NS for request in requests)
+
+    def has_stalled(self, limit_s: float) -> bool:
+        pause = self.pause()
+        return pause is not None and pause.is_stall and pause.length_s >= limit_s
+
 
 @dataclass
 class _Replica:
@@ -244,20 +254,8 @@ class _Replica:
     role: str
     leader_applied: int = 0
     """What the leader had applied when this replica last advanced."""
-    behind_ns: int | None = None
+    behind_since_ns: int | None = None
     """When the current series of polls that found it behind the leader began, or None if it is not behind."""
-
-    def advance(self, applied: int, time_ns: int, leader_indexes: list[int]) -> None:
-        self.applied = applied
-        self.advanced = Moment(self.polled_ns, time_ns)
-        self.leader_applied = max([applied, *leader_indexes])
-        self.behind_ns = None
-
-    def is_behind(self, leader_indexes: list[int]) -> bool:
-        """Returns True if there is one leader, and it has applied MIN_LAG entries since this follower last advanced."""
-        if self.role in (LEADER, UNAVAILABLE) or self.advanced == NO_ADVANCE:
-            return False
-        return len(leader_indexes) == 1 and leader_indexes[0] >= self.leader_applied + MIN_LAG
 
 
 class ReplicaLag:
@@ -271,43 +269,49 @@ class ReplicaLag:
         self._limit_s = limit_s
         self._quiet = QuietPeriods()
         self._replicas: dict[str, _Replica] = {}
-        self._is_comparable = True
+        self._has_fixed_members = True
 
     def observe(self, event: Event) -> None:
         if event.process != NEMESIS or not self._quiet.is_disturbance(event):
             return
         self._quiet.observe(event)
         if Effect.CHANGES_MEMBERSHIP in effects_of(event):  # a node that was removed may go on answering
-            self._is_comparable = False
+            self._has_fixed_members = False
 
     def observe_poll(self, node: str, time_ns: int, role: str | None, applied: int) -> None:
         role = role or UNAVAILABLE
         replica = self._replicas.setdefault(node, _Replica(applied, NO_ADVANCE, time_ns, role))
-        replica.role = role
+        since_last_poll = Moment(replica.polled_ns, time_ns)
+        replica.role, replica.polled_ns = role, time_ns
         leader_indexes = self._applied_by_leaders()
-        if role != UNAVAILABLE and applied != replica.applied:
-            replica.advance(applied, time_ns, leader_indexes)
-        replica.polled_ns = time_ns
 
-        if not replica.is_behind(leader_indexes):
-            replica.behind_ns = None
-            return
-        if replica.behind_ns is None:
-            replica.behind_ns = time_ns
-        pause = self.pauses().get(node)
-        if pause is not None and pause.length_s >= self._limit_s:
-            self.stalls[node] = pause
+        is_comparable = (
+            role not in (LEADER, UNAVAILABLE) and replica.advanced != NO_ADVANCE and len(leader_indexes) == 1
+        )
+        if role != UNAVAILABLE and applied != replica.applied:  # it has advanced
+            replica.applied = applied
+            replica.advanced = since_last_poll
+            replica.leader_applied = max([applied, *leader_indexes])
+            replica.behind_since_ns = None
+        elif is_comparable and leader_indexes[0] >= replica.leader_applied + MIN_LAG:  # only its leader has advanced
+            if replica.behind_since_ns is None:
+                replica.behind_since_ns = time_ns
+            pause = self.pauses().get(node)
+            if pause is not None and pause.length_s >= self._limit_s:
+                self.stalls[node] = pause
+        else:
+            replica.behind_since_ns = None
 
     def pauses(self) -> Mapping[str, Pause]:
         """Returns the current pause of each replica that has one."""
         quiet_ns = self._quiet.since_ns
-        if quiet_ns is None or not self._is_comparable:
+        if quiet_ns is None or not self._has_fixed_members:
             return {}
         newest = max(self._applied_by_leaders(), default=0)
         pauses = {}
         for node, replica in self._replicas.items():
-            if replica.behind_ns is not None:
-                since_ns = max(quiet_ns, replica.behind_ns)
+            if replica.behind_since_ns is not None:
+                since_ns = max(quiet_ns, replica.behind_since_ns)
                 missing = newest - replica.applied
                 pauses[node] = Pause(since_ns, replica.polled_ns, quiet_ns, replica.advanced, missing, node=node)
         return pauses

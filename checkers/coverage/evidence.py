@@ -1,8 +1,16 @@
 """Works out what a run really tested. Finding no anomaly means little unless anomalies could have been seen.
 
-`assess_run` asks whether the planned steps were done, the writes read back, all nodes reached, and so on. Each answer
-is a sentence about what was tested, or a `Gap`. A gap is harmless if the run still tested what it was asked to. Any
-other gap makes the verdict unknown. Checkers add their own harmless gaps as `details["warnings"]`.
+`assess_run` asks these independent questions, and the file answers them in the same order:
+
+1. Were the planned steps done?
+2. Did the final reads cover every write?
+3. Did clients reach every node, and did those nodes serve again at the end?
+4. Did the faults cause a failover?
+5. Did writes succeed for most of the run?
+
+Each answer is a `CoverageNote`: a sentence about what was tested, or a `Gap(kind, text, harmless=True)`. A gap is
+harmless if the run still tested what it was asked to. Any other gap makes the verdict unknown. Checkers add their own
+harmless gaps as `details["warnings"]`.
 """
 
 from __future__ import annotations
@@ -51,7 +59,7 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     if omitted := run.omitted_workloads:
         text = f"Swarm testing left out {', '.join(omitted)} for this seed. Add --no-swarm to run every workload."
         yield Gap("omitted-workloads", text, count=len(omitted))
-    yield from _leader_changes(recording, run)
+    yield from _failovers(recording, run)
     yield from assess_changes(recording.history.nemesis)
     yield from _outage(recording.history.operations, run)
     delay = run.delay
@@ -100,78 +108,73 @@ def _describe_final_reads(history: History, run: RunOutline) -> str:
 def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     """Reports whether the final reads covered every write.
 
-    An earlier read is weaker evidence, because it may have come from a leader whose writes were rolled back. From worst
-    to best: some key was never read or its final read failed; some key had only earlier reads; all had final reads."""
+    An earlier read is weaker evidence, because it may have come from a leader whose writes were rolled back."""
     if run.final_reads_ns is None:  # the verdict is unknown already
         return
     since = next((event.index for event in history.events if event.time >= run.final_reads_ns), len(history.events))
-    unread_at_end = unread_writes(history, since=since)
-    if gap := _uncovered_writes_gap(history, since, unread_at_end):
-        yield gap
-    elif unread_at_end:  # releases before 0.3 did not read retired keys again
+    # Both map a key to its number of unread writes.
+    without_any_read = unread_writes(history)
+    without_final_read = unread_writes(history, since=since)
+    # If a final read was sent for such a key, it must have failed.
+    final_operations = [op for op in history.operations if op.invoked >= since]
+    failed_reads = [op for op in final_operations if any(key in without_final_read for key in read_keys(op.invoke))]
+
+    if failed_reads:
+        failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
+        with_failed_read = {key: count for key, count in without_final_read.items() if key in failed_keys}
+        error = _commonest_error(failed_reads)
+        remedy = f"The final reads failed with {error}: check that some node serves them after healing."
+        yield _uncovered_writes_gap(without_any_read | with_failed_read, remedy)
+    elif without_any_read:
+        remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
+        yield _uncovered_writes_gap(without_any_read, remedy)
+    elif without_final_read:  # releases before 0.3 did not read retired keys again
         consequence = "so a later loss would not show."
-        yield unread_gap(unread_at_end, "Only reads before the final ones saw", consequence, harmless=True)
+        yield unread_gap(without_final_read, "Only reads before the final ones saw", consequence, harmless=True)
     elif any(op.outcome is EventType.OK and written_keys(op.invoke) for op in history.operations):
         yield "Every written key was read at the end."
 
 
-def _uncovered_writes_gap(history: History, final_reads_index: int, unread_at_end: Mapping[Key, int]) -> Gap | None:
-    """Returns a gap if some writes were never read at all, or if the final reads of their keys failed."""
-    final_operations = [op for op in history.operations if op.invoked >= final_reads_index]
-    # A final read of a key that is still unread must have failed.
-    failed_reads = [op for op in final_operations if any(key in unread_at_end for key in read_keys(op.invoke))]
-    failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
-    never_read = unread_writes(history)
-    uncovered = never_read | {key: count for key, count in unread_at_end.items() if key in failed_keys}
-    if not uncovered:
-        return None
-    remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
-    if failed_reads:
-        error = _commonest_error(failed_reads)
-        remedy = f"The final reads failed with {error}: check that some node serves them after healing."
-    return unread_gap(uncovered, "No final read covered", f"so their loss would go unnoticed. {remedy}", harmless=False)
+def _uncovered_writes_gap(writes: Mapping[Key, int], remedy: str) -> Gap:
+    return unread_gap(writes, "No final read covered", f"so their loss would go unnoticed. {remedy}", harmless=False)
 
 
 def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     """Reports whether clients reached every node. It is enough that a node answers, as a follower does by rejecting."""
-    by_node: dict[str | None, list[Operation]] = defaultdict(list)
+    requests_to: dict[str | None, list[Operation]] = defaultdict(list)
     for op in recording.history.operations:
-        by_node[(op.completion or op.invoke).node].append(op)
-    if all(node is None for node in by_node):  # a plug-in's client need not name its node
+        requests_to[(op.completion or op.invoke).node].append(op)
+    if all(node is None for node in requests_to):  # a plug-in's client need not name its node
         return
     running = {str(poll.get("node")) for poll in recording.statuses if is_up(poll)}
-    serving = {node: by_node[node] for node in run.client_nodes if any(map(is_served, by_node[node]))}
-    idle = {node: by_node[node] for node in run.client_nodes if node not in serving}
 
-    gaps = [*_idle_node_gaps(idle, running, run), *_unrecovered_nodes(recording, run, serving)]
+    serving, unused, rejecting, unreached = [], [], [], []  # each node is in exactly one of these
+    for node in dict.fromkeys(run.client_nodes):
+        if any(map(is_served, requests_to[node])):
+            serving.append(node)
+        elif node in running and not requests_to[node]:
+            unused.append(node)
+        elif _has_answered(requests_to[node], is_running=node in running):
+            rejecting.append(node)
+        else:
+            unreached.append(node)
+
+    gaps = []
+    if unreached:
+        error = _commonest_error(op for node in unreached for op in requests_to[node])
+        gaps.append(_unreached_gap(unreached, error, run))
+    if unused:
+        gaps.append(Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused)))
+    gaps += _unrecovered_nodes(recording, run, {node: requests_to[node] for node in serving})
+
+    every_node = "every node" if running <= set(run.client_nodes) else "every node that serves them"
     if gaps:
         yield from gaps
-    elif run.client_nodes:
-        nodes = "every node" if running <= set(run.client_nodes) else "every node that serves them"
-        if idle:
-            errors = dict.fromkeys(map(_commonest_error, idle.values()))
-            yield f"Clients reached {nodes}; {', '.join(idle)} served no request ({', '.join(errors)})."
-        else:
-            yield f"Clients reached {nodes}."
-
-
-def _idle_node_gaps(idle: Mapping[str, Sequence[Operation]], running: set[str], run: RunOutline) -> Iterator[Gap]:
-    """Yields gaps for unreachable and unused nodes. `idle` has the requests to each node that served none."""
-    unreached, unused = [], []
-    for node, requests in idle.items():
-        if node in running and not requests:
-            unused.append(node)
-        elif not _has_answered(requests, is_running=node in running):
-            unreached.append(node)
-    if unreached:
-        error = _commonest_error(op for node in unreached for op in idle[node])
-        remedy = "Check the client port of each node."
-        if len(unreached) < len(run.client_nodes):  # other nodes answered, so these more likely never joined
-            remedy = "See their logs, and check their client ports."
-        text = f"Clients never reached {', '.join(unreached)} ({error}). {remedy}"
-        yield Gap("unreached-nodes", text, harmless=False, count=len(unreached))
-    if unused:
-        yield Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused))
+    elif rejecting:
+        errors = dict.fromkeys(_commonest_error(requests_to[node]) for node in rejecting)
+        yield f"Clients reached {every_node}; {', '.join(rejecting)} served no request ({', '.join(errors)})."
+    elif serving:
+        yield f"Clients reached {every_node}."
 
 
 def _has_answered(requests: Sequence[Operation], *, is_running: bool) -> bool:
@@ -183,6 +186,14 @@ def _has_answered(requests: Sequence[Operation], *, is_running: bool) -> bool:
     writes = [op for op in requests if is_write(op)]
     definite_errors = {_error_code(op) for op in writes or requests if op.outcome is EventType.FAIL}
     return is_running and any(code not in NOT_CONNECTED for code in definite_errors)
+
+
+def _unreached_gap(nodes: Sequence[str], error: str, run: RunOutline) -> Gap:
+    remedy = "Check the client port of each node."
+    if len(nodes) < len(run.client_nodes):  # other nodes answered, so these more likely never joined
+        remedy = "See their logs, and check their client ports."
+    text = f"Clients never reached {', '.join(nodes)} ({error}). {remedy}"
+    return Gap("unreached-nodes", text, harmless=False, count=len(nodes))
 
 
 def _unrecovered_nodes(
@@ -231,7 +242,7 @@ def _commonest_error(operations: Iterable[Operation]) -> str:
     return errors.most_common(1)[0][0] if errors else "no response"
 
 
-def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
+def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     """Reports whether the faults caused a failover, in the cluster or in each of its replication groups."""
     groups = polled_groups(recording.statuses, recording.history.nemesis)
     had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
@@ -244,29 +255,30 @@ def _leader_changes(recording: Recording, run: RunOutline) -> Iterator[CoverageN
                 "undeclared-groups", f"{len(cluster.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}"
             )
         if had_faults:
-            yield from _single_leader_changes(cluster, run, advice)
-        return
-    with_keys = set(key_groups(recording.statuses).values())
-    used = [name for name in groups if name in with_keys]
-    yield from _groups_used(list(groups), used)
-    if had_faults:
-        yield from _group_leader_changes(groups, used, run, advice)
+            yield from _unsharded_failovers(cluster, run, advice)
+    else:
+        key_locations = set(key_groups(recording.statuses).values())
+        groups_with_keys = [name for name in groups if name in key_locations]
+        yield from _key_placement(list(groups), groups_with_keys)
+        if had_faults:
+            yield from _sharded_failovers(groups, groups_with_keys, run, advice)
 
 
-def _group_leader_changes(
-    groups: Mapping[str, ReplicationGroup], used: Sequence[str], run: RunOutline, advice: str
-) -> Iterator[CoverageNote]:
-    changed = [name for name, group in groups.items() if _changed_leader(group, run)]
-    relevant = used or list(groups)  # all groups count if no key could be placed
-    unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
-    if changed:
-        yield f"Faults caused a change of leader in {_listed(changed)}."
-    if unchanged:
-        text = f"No failover was tested in {_listed(unchanged)}. {advice}"
-        yield Gap("undisturbed-leader", text, count=len(unchanged))
+def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:
+    begin, end = run.main
+    return [leadership for leadership in leaderships if leadership.end >= begin - NS and leadership.begin <= end + NS]
 
 
-def _single_leader_changes(group: ReplicationGroup, run: RunOutline, advice: str) -> Iterator[CoverageNote]:
+def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
+    if len(group.usual_leaders) <= 1:
+        elections = [new for old, new in pairwise(group.leaderships) if new.node != old.node]
+    else:  # several nodes lead without any fault, so only other nodes' leaderships count
+        others = [timeline for node, timeline in group.timelines.items() if node not in group.usual_leaders]
+        elections = [leadership for timeline in others for leadership in timeline.leaderships]
+    return any(election.begin > group.first_fault_ns for election in _during_main(elections, run))
+
+
+def _unsharded_failovers(group: ReplicationGroup, run: RunOutline, advice: str) -> Iterator[CoverageNote]:
     if _changed_leader(group, run):
         yield "Faults caused a change of leader."
         return
@@ -284,29 +296,28 @@ def _single_leader_changes(group: ReplicationGroup, run: RunOutline, advice: str
     yield Gap("undisturbed-leader", f"{who_led}, so no failover was tested. {advice}")
 
 
-def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:
-    begin, end = run.main
-    return [leadership for leadership in leaderships if leadership.end >= begin - NS and leadership.begin <= end + NS]
-
-
-def _changed_leader(group: ReplicationGroup, run: RunOutline) -> bool:
-    if len(group.usual_leaders) <= 1:
-        elections = [new for old, new in pairwise(group.leaderships) if new.node != old.node]
-    else:  # several nodes lead without any fault, so only other nodes' leaderships count
-        others = [timeline for node, timeline in group.timelines.items() if node not in group.usual_leaders]
-        elections = [leadership for timeline in others for leadership in timeline.leaderships]
-    return any(election.begin > group.first_fault_ns for election in _during_main(elections, run))
-
-
-def _groups_used(groups: Sequence[str], used: Sequence[str]) -> Iterator[CoverageNote]:
-    if not used:
+def _key_placement(groups: Sequence[str], groups_with_keys: Sequence[str]) -> Iterator[CoverageNote]:
+    if not groups_with_keys:
         text = "No key could be placed in a group, so outages and failovers were not measured per group."
         yield Gap("unlocated-keys", f"{text} The client's group_of(key) must return a name that status() reports.")
-    elif unused := [name for name in groups if name not in used]:
-        yield f"Keys were in {_listed(used)}."
+    elif unused := [name for name in groups if name not in groups_with_keys]:
+        yield f"Keys were in {_listed(groups_with_keys)}."
         yield Gap("unused-groups", f"No key was in {_listed(unused)}, so no data was at risk there.", count=len(unused))
     else:
         yield f"Keys were in every group ({len(groups)})."
+
+
+def _sharded_failovers(
+    groups: Mapping[str, ReplicationGroup], groups_with_keys: Sequence[str], run: RunOutline, advice: str
+) -> Iterator[CoverageNote]:
+    changed = [name for name, group in groups.items() if _changed_leader(group, run)]
+    relevant = groups_with_keys or list(groups)  # all groups count if no key could be placed
+    unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
+    if changed:
+        yield f"Faults caused a change of leader in {_listed(changed)}."
+    if unchanged:
+        text = f"No failover was tested in {_listed(unchanged)}. {advice}"
+        yield Gap("undisturbed-leader", text, count=len(unchanged))
 
 
 def _listed(groups: Sequence[str]) -> str:

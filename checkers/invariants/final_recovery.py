@@ -1,8 +1,12 @@
 """Checks that the cluster and each of its nodes recover once all faults are healed.
 
-There are two kinds of evidence: requests that were still failing when the run ended (cluster/silences.py), and status
-polls that show no leader, or several. There are also two limits: the system's own, in `run.recovery`, and the user's
---max-recovery, which applies only to the polls.
+There are two kinds of evidence. Status polls show a replication group to be *leaderless*: no node leads or serves.
+Failed requests or polls show a node or the cluster to be *silent* at the end of the run. The check has two steps:
+
+1. The user's limit, --max-recovery, applies from the healing to the final restart. No group may stay leaderless, or
+   keep several leaders, for that long.
+2. Unless step 1 found a leaderless group, the system's own limit applies from the final restart, or else the healing,
+   to the end. No group may stay leaderless, and neither the cluster nor a node silent, for that long.
 
 A run waits for recovery until the limit (harness/run/driver/recovery_wait.py). If it ended sooner, this checker finds
 nothing, and coverage/evidence.py makes the verdict unknown.
@@ -13,7 +17,7 @@ from __future__ import annotations
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from heapq import merge
 from math import inf
-from typing import Any, Final, NamedTuple
+from typing import Any, Final
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL
@@ -35,6 +39,8 @@ NAME: Final = "recovery"
 SERVING_ROLES: Final = (LEADER, "ready")
 SEVERAL_LEADERS_S: Final = 20.0
 """Several leaders are an anomaly after this long even if the limit is higher, since a run does not wait much longer."""
+_UNSHARDED: Final = ""
+"""The name of the only replication group of a system without shards."""
 POLL_GAP_S: Final = 1.5
 """The last poll may precede the end of the wait by this much."""
 
@@ -65,16 +71,121 @@ def check_final_recovery(
     return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=anomalies, details={"promise": promise})
 
 
-def excuse_slow_recovery(result: Result) -> Result:
-    """For a run on an overloaded machine, makes a result unknown if all that it found is slow recoveries."""
-    if {anomaly.kind for anomaly in result.anomalies} != {"slow-recovery"}:
-        return result
-    reason = f"{result.anomalies[0].text}, but the machine was overloaded"
-    return Result(checker=result.checker, verdict=Verdict.UNKNOWN, reason=reason, details=result.details)
+def _check_user_limit(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
+    restart_ns = next((event.time for event in recording.history.nemesis if event.f == FINAL_RESTART), inf)
+    yield from _find_leaderless_groups(recording, limit_s, start=healed, end_ns=restart_ns, unpolled_s=0)
+    yield from _find_several_leaders(recording, min(limit_s, SEVERAL_LEADERS_S), start=healed, end_ns=restart_ns)
+
+
+def _check_system_limit(
+    recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
+) -> list[Anomaly]:
+    """Returns the first of these that exists: the leaderless groups, the silent cluster, or the silent nodes."""
+    assert run.recovery is not None
+    limit_s = run.recovery.limit_s
+    restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
+    start = restarts[-1] if restarts else healed
+    if run.recovery.assisted and (run.final_reads_ns or 0) < start.time:
+        return []  # the system needs the hook before the final reads to recover, and the run ended without it
+    silences = track_silences(recording, run)  # keyed by node, or by CLUSTER for all nodes together
+    is_cluster_excused = bool(crashed) or CLUSTER in silences.excused()  # by a reported crash, or by lost data
+
+    leaderless = list(_find_leaderless_groups(recording, limit_s, start=start, end_ns=inf, unpolled_s=POLL_GAP_S))
+    if leaderless:
+        return [] if is_cluster_excused else leaderless
+
+    # Only requests after the healing have a timeout long enough to tell a stuck node from a slow one.
+    silent = {
+        node: _silence_anomaly(node, silence, recording.statuses, limit_s)
+        for node, silence in silences.current().items()
+        if silence.length_s >= limit_s and silence.until_ns > healed.time
+    }
+    if CLUSTER in silent:
+        return [] if is_cluster_excused else [silent[CLUSTER]]
+    return [silent[node] for node in sorted(silent) if node not in crashed]
+
+
+def _find_leaderless_groups(
+    recording: Recording, limit_s: float, *, start: Event, end_ns: float, unpolled_s: float
+) -> Iterator[Anomaly]:
+    """Yields an anomaly for each group that stayed leaderless for `limit_s` between `start` and `end_ns`.
+
+    A group that is leaderless in its last poll is assumed to have stayed so for another `unpolled_s`."""
+    if start.type is not EventType.OK:
+        return
+    all_polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
+    for group, polls in _split_by_group(all_polls).items():
+        serving_ns = [poll["time"] for poll in polls if poll.get("role") in SERVING_ROLES]
+        if not serving_ns or serving_ns[0] > start.time:  # it had never served, so it has nothing to recover
+            continue
+        recovered_ns = next((time for time in serving_ns if time > start.time), inf)
+        leaderless_polls = [poll for poll in polls if start.time < poll["time"] < recovered_ns]
+        if not leaderless_polls:
+            continue
+        leaderless_s = (leaderless_polls[-1]["time"] - start.time) / NS
+        if recovered_ns == inf:
+            leaderless_s += unpolled_s
+        if leaderless_s <= limit_s:
+            continue
+        operations = recording.history.operations
+        if group != _UNSHARDED:
+            operations = operations_by_group(operations, all_polls).get(group, ())
+        if not _requests_prove_quorum(operations, start.time, min(recovered_ns, end_ns)):
+            yield _leaderless_anomaly(group, start, leaderless_polls, limit_s)
+
+
+def _split_by_group(polls: Polls) -> Mapping[str, Polls]:
+    return polls_by_group(polls) or {_UNSHARDED: polls}
+
+
+def _requests_prove_quorum(operations: Sequence[Operation], begin_ns: int, end_ns: float) -> bool:
+    """Returns whether a request in this period shows that the cluster worked, whatever its nodes reported."""
+    served = (op for op in operations if begin_ns < op.invoke.time and op.done_ns < end_ns and is_served(op))
+    return any(is_write(op) or op.invoke.read in (None, "linearizable") for op in served)
+
+
+def _leaderless_anomaly(group: str, start: Event, polls: Polls, limit_s: float) -> Anomaly:
+    until_ns = polls[-1]["time"]
+    length_s = max((until_ns - start.time) / NS, limit_s)
+    occasion = "all faults were healed" if start.f == HEAL else "the final restart"
+    text = (
+        f"no node{_in_group(group)} led or served in the {length_s:.0f} s after {occasion} at "
+        f"{start.time / NS:.1f} s: {_describe_roles(polls)}; the limit is {limit_s:g} s"
+    )
+    return Anomaly(kind=NO_RECOVERY, text=text, details={"time": start.time, "until": until_ns})
+
+
+def _find_several_leaders(recording: Recording, limit_s: float, *, start: Event, end_ns: float) -> Iterator[Anomaly]:
+    all_polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
+    groups = polled_groups(all_polls, recording.history.nemesis)
+    for group, polls in _split_by_group(all_polls).items():
+        later_polls = [poll for poll in polls if poll["time"] > start.time]
+        leaders = _lasting_leaders(later_polls, limit_s)
+        if len(groups[group].usual_leaders) == 1 and len(leaders) > 1:
+            length_s = (later_polls[-1]["time"] - start.time) / NS
+            text = (
+                f"{' and '.join(leaders)} still claimed to lead{_in_group(group)} {length_s:.0f} s after all faults "
+                "were healed; before the first fault there was one leader"
+            )
+            yield Anomaly(kind="several-leaders", text=text)
+
+
+def _lasting_leaders(polls: Polls, seconds: float) -> list[str]:
+    """Returns the nodes that claimed to lead in every poll of the last `seconds`, if the polls cover that long."""
+    if not polls:
+        return []
+    since_ns = polls[-1]["time"] - seconds * NS
+    if since_ns < polls[0]["time"]:
+        return []
+    roles: dict[str, set[str | None]] = {}
+    for poll in polls:
+        if poll["time"] >= since_ns:
+            roles.setdefault(poll["node"], set()).add(poll.get("role"))
+    return sorted(node for node, seen in roles.items() if seen == {LEADER})
 
 
 def track_silences(recording: Recording, run: RunOutline) -> Silences:
-    """Returns the state of the nodes at the end of a run."""
+    """Replays a run's events and polls in time order, to find who is silent at its end."""
     silences = Silences(run.client_nodes, durable=run.recovery is None or run.recovery.durable)
     # An assisted system needs a hook to recover, which runs just before the final reads. Its silences count from then.
     assisted_ns = run.final_reads_ns if run.recovery is not None and run.recovery.assisted else None
@@ -90,10 +201,23 @@ def track_silences(recording: Recording, run: RunOutline) -> Silences:
     return silences
 
 
+def _time_of(record: Event | Mapping[str, Any]) -> int:
+    return record.time if isinstance(record, Event) else int(record["time"])
+
+
+def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
+    text = f"{describe_silence(node, silence, polls)}; the limit is {limit_s:g} s"
+    details = {"time": silence.since_ns, "until": silence.until_ns}
+    if node == CLUSTER:
+        return Anomaly(kind=NO_RECOVERY, text=text, details=details)
+    return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
+
+
 def describe_silence(node: str, silence: Silence, polls: Polls) -> str:
     """Returns a clause such as "n1 served nothing for 60 s ...", with the evidence."""
+    subject = "the cluster" if node == CLUSTER else node
     text = (
-        f"{node or 'the cluster'} served nothing in the {silence.length_s:.0f} s after {silence.since_ns / NS:.1f} s, "
+        f"{subject} served nothing in the {silence.length_s:.0f} s after {silence.since_ns / NS:.1f} s, "
         "when no fault was active"
     )
     evidence = []
@@ -107,126 +231,8 @@ def describe_silence(node: str, silence: Silence, polls: Polls) -> str:
     return f"{text}: {', and '.join(evidence)}" if evidence else text
 
 
-class _Outage(NamedTuple):
-    """The polls from the healing or the final restart until a node of the group first led or served."""
-
-    start: Event
-    polls: Polls
-    recovered_ns: float
-    """Infinite if the group never recovered."""
-
-    @property
-    def length_s(self) -> float:
-        return float(self.polls[-1]["time"] - self.start.time) / NS
-
-    def exceeds(self, limit_s: float, slack_s: float) -> bool:
-        if self.recovered_ns == inf:
-            return self.length_s + slack_s > limit_s
-        return self.length_s > limit_s
-
-    def to_anomaly(self, group: str, limit_s: float) -> Anomaly:
-        occasion = "all faults were healed" if self.start.f == HEAL else "the final restart"
-        text = (
-            f"no node{_in_group(group)} led or served in the {max(self.length_s, limit_s):.0f} s after {occasion} at "
-            f"{self.start.time / NS:.1f} s: {_describe_roles(self.polls)}; the limit is {limit_s:g} s"
-        )
-        return Anomaly(kind=NO_RECOVERY, text=text, details={"time": self.start.time, "until": self.polls[-1]["time"]})
-
-
-def _outage_after(start: Event, polls: Polls) -> _Outage | None:
-    serving_ns = [poll["time"] for poll in polls if poll.get("role") in SERVING_ROLES]
-    has_served_before = bool(serving_ns) and serving_ns[0] <= start.time
-    recovered_ns = next((time for time in serving_ns if time > start.time), inf)
-    outage_polls = [poll for poll in polls if start.time < poll["time"] < recovered_ns]
-    return _Outage(start, outage_polls, recovered_ns) if has_served_before and outage_polls else None
-
-
-def _find_leaderless_groups(
-    recording: Recording, after: Event, limit_s: float, end_ns: float = inf, slack_s: float = 0
-) -> Iterator[Anomaly]:
-    """Yields an anomaly for each group in which no node led or served for `limit_s` after an event.
-
-    Only polls before `end_ns` count. If a group never recovered, its polls may fall short of the limit by `slack_s`."""
-    if after.type is not EventType.OK:
-        return
-    polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
-    for name, group_polls in _split_by_group(polls).items():
-        outage = _outage_after(after, group_polls)
-        if outage is None or not outage.exceeds(limit_s, slack_s):
-            continue
-        operations = recording.history.operations
-        if name:
-            operations = operations_by_group(operations, polls).get(name, ())
-        if not _requests_prove_quorum(operations, after.time, min(outage.recovered_ns, end_ns)):
-            yield outage.to_anomaly(name, limit_s)
-
-
-def _check_user_limit(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
-    """Applies the user's limit to the polls between the healing and the final restart."""
-    nemesis = recording.history.nemesis
-    end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
-    yield from _find_leaderless_groups(recording, healed, limit_s, end_ns)
-    polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
-    groups = polled_groups(polls, nemesis)
-    for name, group_polls in _split_by_group(polls).items():
-        after = [poll for poll in group_polls if poll["time"] > healed.time]
-        leaders = _lasting_leaders(after, min(limit_s, SEVERAL_LEADERS_S))
-        if len(groups[name].usual_leaders) == 1 and len(leaders) > 1:
-            text = (
-                f"{' and '.join(leaders)} still claimed to lead{_in_group(name)} "
-                f"{(after[-1]['time'] - healed.time) / NS:.0f} s after all faults were healed; before the first fault "
-                "there was one leader"
-            )
-            yield Anomaly(kind="several-leaders", text=text)
-
-
-def _check_system_limit(
-    recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
-) -> list[Anomaly]:
-    """Applies the system's own limit. Returns the failure of the whole cluster, or else those of single nodes."""
-    assert run.recovery is not None
-    limit_s = run.recovery.limit_s
-    restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
-    last_disturbance = restarts[-1] if restarts else healed
-    if run.recovery.assisted and (run.final_reads_ns or 0) < last_disturbance.time:
-        return []  # the system needs the hook before the final reads to recover, and the run ended without it
-    silences = track_silences(recording, run)
-    # Only requests after the healing have a timeout long enough to tell a stuck node from a slow one.
-    silence_anomalies = {
-        node: _silence_anomaly(node, silence, recording.statuses, limit_s)
-        for node, silence in silences.current().items()
-        if silence.length_s >= limit_s and silence.until_ns > healed.time
-    }
-    leaderless = list(_find_leaderless_groups(recording, last_disturbance, limit_s, slack_s=POLL_GAP_S))
-    has_cluster_recovered = not leaderless and CLUSTER not in silence_anomalies
-    if has_cluster_recovered:
-        return [silence_anomalies[node] for node in sorted(silence_anomalies) if node not in crashed]
-    if crashed or CLUSTER in silences.excused():  # a reported crash, or lost data, explains the cluster's failure
-        return []
-    return leaderless or [silence_anomalies[CLUSTER]]
-
-
-def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
-    text = f"{describe_silence(node, silence, polls)}; the limit is {limit_s:g} s"
-    details = {"time": silence.since_ns, "until": silence.until_ns}
-    if node == CLUSTER:
-        return Anomaly(kind=NO_RECOVERY, text=text, details=details)
-    return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
-
-
-def _split_by_group(polls: Polls) -> Mapping[str, Polls]:
-    """Returns the polls of each replication group. An unsharded cluster is one group with an empty name."""
-    return polls_by_group(polls) or {"": polls}
-
-
-def _requests_prove_quorum(operations: Sequence[Operation], begin_ns: int, end_ns: float) -> bool:
-    """Returns whether a request in this period shows that the cluster worked, whatever its nodes reported."""
-    served = (op for op in operations if begin_ns < op.invoke.time and op.done_ns < end_ns and is_served(op))
-    return any(is_write(op) or op.invoke.read in (None, "linearizable") for op in served)
-
-
-def _in_group(name: str) -> str:
-    return f" in group {name}" if name else ""
+def _in_group(group: str) -> str:
+    return "" if group == _UNSHARDED else f" in group {group}"
 
 
 def _describe_roles(polls: Polls) -> str:
@@ -234,23 +240,13 @@ def _describe_roles(polls: Polls) -> str:
     return join_and([f"{node} was {role}" if role else f"{node} did not answer" for node, role in roles.items()])
 
 
-def _time_of(record: Event | Mapping[str, Any]) -> int:
-    return record.time if isinstance(record, Event) else int(record["time"])
-
-
 def _last_polls(polls: Polls) -> dict[str, Mapping[str, Any]]:
     return {poll["node"]: poll for poll in polls}
 
 
-def _lasting_leaders(polls: Polls, seconds: float) -> list[str]:
-    """Returns the nodes that claimed to lead in every poll of the last `seconds`, if the polls cover that long."""
-    if not polls:
-        return []
-    since_ns = polls[-1]["time"] - seconds * NS
-    if since_ns < polls[0]["time"]:
-        return []
-    roles: dict[str, set[str | None]] = {}
-    for poll in polls:
-        if poll["time"] >= since_ns:
-            roles.setdefault(poll["node"], set()).add(poll.get("role"))
-    return sorted(node for node, seen in roles.items() if seen == {LEADER})
+def excuse_slow_recovery(result: Result) -> Result:
+    """For a run on an overloaded machine, makes a result unknown if all that it found is slow recoveries."""
+    if {anomaly.kind for anomaly in result.anomalies} != {"slow-recovery"}:
+        return result
+    reason = f"{result.anomalies[0].text}, but the machine was overloaded"
+    return Result(checker=result.checker, verdict=Verdict.UNKNOWN, reason=reason, details=result.details)

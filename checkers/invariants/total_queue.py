@@ -1,14 +1,17 @@
 """Checks that every enqueued element is dequeued once, in any order, like Jepsen's total-queue.
 
-A dequeued element is *unexpected* if it had not been enqueued, and *duplicated* if it came out too often.
+`read_queue` sorts each queue's operations by element. `_check_dequeues` then reports an element as *unexpected* if it
+had not been enqueued, and as *duplicated* if it came out too often.
 
-An acknowledged element that was never dequeued falls into the first of these cases that applies:
+Finally, `_classify_undelivered` puts each acknowledged element that never came out into the first case that applies:
 
 1. No later operation found the queue empty. The element may still be there (*unsettled*), so the verdict is unknown.
 2. An indeterminate dequeue may have removed it (*excused*). A few such elements are a warning; more give unknown.
 3. An indeterminate drain may have removed it. That could excuse any number of elements, so the verdict is unknown.
 4. The queue redelivers, and only some nodes found it empty. They may lack a working replica, so it is unsettled.
 5. Otherwise the element is *lost*.
+
+For example, "a" and "b" are enqueued, a dequeue times out, and a drain returns []. Then "a" is excused, and "b" lost.
 
 A queue that redelivers (`at_least_once`) hides an element until its consumer acknowledges it, and otherwise delivers it
 again. Duplicates are then allowed, and only a drain shows that the queue is empty.
@@ -43,29 +46,6 @@ FEW_EXCUSED: Final = 2
 
 
 @dataclass
-class _Tally:
-    """Numbers of elements over all queues, as they are stored in the result's details."""
-
-    enqueued: int = 0
-    dequeued: int = 0
-    recovered: int = 0
-    """Dequeued, although their enqueue was indeterminate."""
-    excused: int = 0
-    excused_by_drains: int = 0
-    unacknowledged: int = 0
-    """Received only by a dequeue whose acknowledgement got no response."""
-    unsettled: int = 0
-    """Never dequeued, but possibly still in the queue."""
-
-
-class Missing(NamedTuple):
-    """An acknowledged enqueue that was never dequeued, and the first later operation that found the queue empty."""
-
-    enqueue: Operation
-    empty: Operation
-
-
-@dataclass
 class Queue:
     """The operations of one queue."""
 
@@ -93,6 +73,57 @@ class Queue:
     def delivery_count(self) -> int:
         return sum(map(len, self.taken.values()))
 
+    def times_dequeued(self, element: Hashable) -> int:
+        if element in self.taken:
+            return len(self.taken[element])
+        return 1 if element in self.unacknowledged else 0
+
+
+class Missing(NamedTuple):
+    """An acknowledged enqueue that was never dequeued, and the first later operation that found the queue empty."""
+
+    enqueue: Operation
+    empty: Operation
+
+
+@dataclass
+class _Undelivered:
+    """What became of the acknowledged elements that never came out of one queue."""
+
+    unsettled: int = 0
+    excused_by_dequeues: int = 0
+    excused_by_drains: int = 0
+    lost: list[Missing] = field(default_factory=list)
+
+
+@dataclass
+class _Tally:
+    """Numbers of elements over all queues, as they are stored in the result's details."""
+
+    enqueued: int = 0
+    dequeued: int = 0
+    recovered: int = 0
+    """Dequeued, although their enqueue was indeterminate."""
+    excused: int = 0
+    excused_by_drains: int = 0
+    unacknowledged: int = 0
+    """Received only by a dequeue whose acknowledgement got no response."""
+    unsettled: int = 0
+    """Never dequeued, but possibly still in the queue."""
+
+    def add(self, queue: Queue, undelivered: _Undelivered) -> None:
+        for element, enqueues in queue.enqueues.items():
+            acknowledged = sum(op.outcome is EventType.OK for op in enqueues)
+            dequeued = queue.times_dequeued(element)
+            self.enqueued += acknowledged
+            self.dequeued += dequeued
+            self.recovered += max(0, min(dequeued, len(enqueues)) - acknowledged)
+            if element in queue.unacknowledged and element not in queue.taken:
+                self.unacknowledged += 1
+        self.excused += undelivered.excused_by_dequeues + undelivered.excused_by_drains
+        self.excused_by_drains += undelivered.excused_by_drains
+        self.unsettled += undelivered.unsettled
+
 
 @dataclass(frozen=True)
 class TotalQueue:
@@ -109,17 +140,19 @@ class TotalQueue:
         nodes = {_node(op) for op in recording.history.operations if op.outcome is EventType.OK}
         for key, operations in by_key(recording.history.operations).items():
             budget.spend()
-            queue = self._read_queue(operations, nodes)
+            queue = read_queue(operations)
+            if self.at_least_once:  # a dequeue may find nothing while elements are only hidden
+                confirmed_until = _confirmed_until(queue, operations, nodes)
+                queue = replace(queue, empty=self._drains(queue, operations[-1]), confirmed_until=confirmed_until)
             checked += queue.enqueue_count + queue.delivery_count
             redelivered += queue.delivery_count - len(queue.taken)
             _check_dequeues(key, queue, findings, allow_duplicates=self.at_least_once)
-            lost += [(queue, missing) for missing in _classify_elements(queue, tally)]
+            undelivered = _classify_undelivered(queue)
+            tally.add(queue, undelivered)
+            lost += [(queue, missing) for missing in undelivered.lost]
             if tally.unsettled and undecided_key is None:
                 undecided_key = key
-        lost_by_key = Counter(missing.enqueue.key for _, missing in lost)
-        for queue, missing in lost:
-            describe = partial(_describe_loss, queue, missing, lost_by_key, tally.enqueued)
-            findings.add("lost", describe, key=missing.enqueue.key, element=missing.enqueue.value)
+        _report_losses(findings, lost, tally.enqueued)
 
         guarantee = AT_LEAST_ONCE if self.at_least_once else GUARANTEE
         unknown = _unknown_reason(tally)
@@ -132,18 +165,15 @@ class TotalQueue:
             result.details["warnings"] = warnings
         return result
 
-    def _read_queue(self, operations: Sequence[Operation], nodes: Iterable[str | None]) -> Queue:
-        """Reads a queue's operations. If it redelivers, stricter rules decide when it was empty."""
-        queue = read_queue(operations)
-        if not self.at_least_once:
-            return queue
+    def _drains(self, queue: Queue, last_operation: Operation) -> list[Operation]:
         drains = [op for op in queue.empty if op.f == "drain"]
         if self.last_dequeue_drains and not drains and not queue.abandoned:
-            drains = [op for op in queue.empty if op.invoked == operations[-1].invoked]
-        return replace(queue, empty=drains, confirmed_until=_confirmed_until(queue, operations, nodes))
+            return [op for op in queue.empty if op.invoked == last_operation.invoked]
+        return drains
 
 
 def read_queue(operations: Iterable[Operation]) -> Queue:
+    """Each of the REMOVALS returns one element or None. A BATCH returns a list, and a drain all that remained."""
     queue = Queue()
     for op in operations:
         if op.outcome is EventType.FAIL:
@@ -240,51 +270,46 @@ def _report_extra_dequeue(
     findings.report("duplicated", text, *sent, *takers, key=key)
 
 
-def _classify_elements(queue: Queue, tally: _Tally) -> list[Missing]:
-    """Counts a queue's elements in the tally, and returns the lost ones. The module docstring lists the cases."""
+def _classify_undelivered(queue: Queue) -> _Undelivered:
+    undelivered = _Undelivered()
     first_empty = SuffixMin(queue.empty, order_by=lambda op: op.invoked, minimize=lambda op: op.returned)
     missing_elements = []
-    for enqueue in _count_and_find_undelivered(queue, tally):
-        if empty := first_empty.after(enqueue.returned):
+    for enqueue in _undelivered_enqueues(queue):
+        if empty := first_empty.after(enqueue.returned):  # the first to return, of those invoked after the enqueue
             missing_elements.append(Missing(enqueue, empty))
         else:
-            tally.unsettled += 1
+            undelivered.unsettled += 1
 
     spare_dequeues = deque(sorted(op.invoked for op in queue.unknown_dequeues))
     first_unknown_drain = min((op.invoked for op in queue.unknown_drains), default=PENDING)
-    lost = []
     # Each dequeue excuses one element. Taking the earliest deadline first excuses as many as possible.
     for missing in sorted(missing_elements, key=lambda missing: missing.empty.returned):
         deadline = missing.empty.returned
         if spare_dequeues and spare_dequeues[0] < deadline:
             spare_dequeues.popleft()
-            tally.excused += 1
+            undelivered.excused_by_dequeues += 1
         elif first_unknown_drain <= deadline:
-            tally.excused += 1
-            tally.excused_by_drains += 1
-        elif missing.enqueue.returned >= queue.confirmed_until:
-            tally.unsettled += 1
+            undelivered.excused_by_drains += 1
+        elif missing.enqueue.returned >= queue.confirmed_until:  # only some nodes have found the queue empty since
+            undelivered.unsettled += 1
         else:
-            lost.append(missing)
-    return lost
+            undelivered.lost.append(missing)
+    return undelivered
 
 
-def _count_and_find_undelivered(queue: Queue, tally: _Tally) -> list[Operation]:
-    """Counts the enqueues and dequeues, and returns the acknowledged enqueues that no dequeue matches."""
-    undelivered = []
+def _undelivered_enqueues(queue: Queue) -> Iterable[Operation]:
     for element, enqueues in queue.enqueues.items():
         acknowledged = [op for op in enqueues if op.outcome is EventType.OK]
-        dequeued = len(queue.taken.get(element, ()))
-        if not dequeued and element in queue.unacknowledged:
-            tally.unacknowledged += 1
-            dequeued = 1
-        tally.enqueued += len(acknowledged)
-        tally.dequeued += dequeued
-        tally.recovered += max(0, min(dequeued, len(enqueues)) - len(acknowledged))
         # If an element was enqueued several times, the last enqueues count as missing. They are the easiest to excuse,
         # so this may overlook a loss but never invents one.
-        undelivered += sorted(acknowledged, key=lambda op: op.returned)[dequeued:]
-    return undelivered
+        yield from sorted(acknowledged, key=lambda op: op.returned)[queue.times_dequeued(element) :]
+
+
+def _report_losses(findings: Findings, lost: Sequence[tuple[Queue, Missing]], enqueued: int) -> None:
+    lost_by_key = Counter(missing.enqueue.key for _, missing in lost)
+    for queue, missing in lost:
+        describe = partial(_describe_loss, queue, missing, lost_by_key, enqueued)
+        findings.add("lost", describe, key=missing.enqueue.key, element=missing.enqueue.value)
 
 
 def _describe_loss(queue: Queue, missing: Missing, lost_by_key: Counter[str | None], enqueued: int) -> Description:
@@ -313,23 +338,6 @@ def _loss_count(queue: Queue, key: str | None, lost: Counter[str | None], enqueu
     return f"; {key or 'the queue'} lost {lost[key]:,} of its {plural(total, 'acknowledged element')}{overall}"
 
 
-def doubt_excuses(result: Result, history: History) -> Result:
-    """Applies the limit on excused elements to a valid result of linearizability, which tolerates any number."""
-    timed_out = {f for f, outcomes in count(history.operations).items() if outcomes["info"]}
-    if result.verdict is not Verdict.VALID or timed_out.isdisjoint((*REMOVALS, "drain")):
-        return result
-    tally = _Tally()
-    for operations in by_key(history.operations).values():
-        _classify_elements(read_queue(operations), tally)
-    if "drain" not in timed_out:  # nobody tried to remove the elements that remain
-        tally.unsettled = 0
-    if tally.enqueued and (reason := _unknown_reason(tally)):
-        result.verdict, result.reason = Verdict.UNKNOWN, reason
-    elif warnings := _warnings(tally):
-        result.details["warnings"] = [f"{text}." for text in warnings]
-    return result
-
-
 def _unknown_reason(tally: _Tally) -> str | None:
     if not tally.enqueued and not tally.dequeued:
         return "no enqueue was acknowledged and nothing was dequeued"
@@ -354,3 +362,21 @@ def _describe_excused(tally: _Tally) -> str:
         f"{tally.excused:,} of {plural(tally.enqueued, 'acknowledged element')} never came out: either lost, "
         f"or removed by {takers} that got no response"
     )
+
+
+def doubt_excuses(result: Result, history: History) -> Result:
+    """Applies the limit on excused elements to a valid result of linearizability, which tolerates any number."""
+    timed_out = {f for f, outcomes in count(history.operations).items() if outcomes["info"]}
+    if result.verdict is not Verdict.VALID or timed_out.isdisjoint((*REMOVALS, "drain")):
+        return result
+    tally = _Tally()
+    for operations in by_key(history.operations).values():
+        queue = read_queue(operations)
+        tally.add(queue, _classify_undelivered(queue))
+    if "drain" not in timed_out:  # nobody tried to remove the elements that remain
+        tally.unsettled = 0
+    if tally.enqueued and (reason := _unknown_reason(tally)):
+        result.verdict, result.reason = Verdict.UNKNOWN, reason
+    elif warnings := _warnings(tally):
+        result.details["warnings"] = [f"{text}." for text in warnings]
+    return result

@@ -2,6 +2,9 @@
 
 `PATTERNS` covers Python, Go, Rust, the JVM, C and C++ with their sanitizers, Erlang, .NET and Node.js. Many servers log
 errors that they have handled, so unless the check is strict, only the report of a process's death is an anomaly.
+
+Each log is read in three steps: find the lines that match a pattern, decide whether each is a failure or a warning, and
+drop those that belong to the stack trace of an earlier match or are to be ignored.
 """
 
 from __future__ import annotations
@@ -67,7 +70,7 @@ _ABORT_LINES: Final = 10
 """How many lines after an error may still be about the abort that it caused."""
 
 
-@dataclass
+@dataclass(frozen=True)
 class _Match:
     """A log line that matches a pattern."""
 
@@ -76,7 +79,7 @@ class _Match:
     pattern_name: str
     is_failure: bool
     """False if the line is only a warning."""
-    crash: Crash | None = None
+    crash: Crash | None
     """The stack trace that begins at the line, if any."""
 
     @property
@@ -112,14 +115,14 @@ class NodeLogs:
             return Result(checker=self.name, verdict=Verdict.UNKNOWN, reason="there are no node logs")
         refusals = refused_starts(recording.history.nemesis)
         periods = () if self.strict else downtimes(recording.history.nemesis)
-        anomalies, suspicious = list[Anomaly](), list[Anomaly]()
+        anomalies, suspicious = [], []
         for node, log in sorted(recording.logs.items()):
             effects = set[Effect]().union(*(period.effects for period in periods if node in period.targets))
             for match in self._scan(log, refusals[node], effects):
                 if match.is_failure:
-                    anomalies.append(_describe(node, match))
+                    anomalies.append(_anomaly(node, match))
                 else:
-                    suspicious.append(_describe(node, match))
+                    suspicious.append((node, match))
         return Result(
             checker=self.name,
             verdict=Verdict.INVALID if anomalies else Verdict.VALID,
@@ -132,58 +135,45 @@ class NodeLogs:
             },
         )
 
+    def _matching_lines(self, log: str, lines: Sequence[str]) -> Iterator[tuple[int, str]]:
+        """Yields the number of each matching line, counted from 1, and the name of the first pattern that matches."""
+        patterns = [(DECLARED, re.compile(pattern)) for pattern in self.failure_patterns]
+        patterns += [(name, re.compile(pattern)) for name, pattern in self.patterns.items()]
+        for number in _candidates(log, lines, [pattern for _, pattern in patterns]):
+            for name, pattern in patterns:
+                if pattern.search(lines[number - 1]):
+                    yield number, name
+                    break
+
+    def _is_failure(self, pattern_name: str, effects: Set[Effect]) -> bool:
+        if self.strict or pattern_name not in PATTERNS:  # a match of the user's own pattern is always a failure
+            return True
+        return pattern_name in FATAL and effects.isdisjoint(_EXCUSES)
+
     def _scan(self, log: str, refusals: Set[str], effects: Set[Effect]) -> Iterator[_Match]:
         """Yields one match for each error in a node's log. `effects` are those of the faults on the node."""
         lines = log.splitlines()
         ignored = [re.compile(pattern) for pattern in self.ignored_patterns]
         previous_end = 0  # the last line of the previous error
         previous_is_failure = False
-        for match in self._matching_lines(log, lines, effects):
-            if match.line.strip() in refusals:
+        for number, pattern_name in self._matching_lines(log, lines):
+            line = lines[number - 1]
+            if line.strip() in refusals:
                 continue
-            is_more_severe = match.is_failure and not previous_is_failure
-            if match.number <= previous_end and not is_more_severe:
+            is_failure = self._is_failure(pattern_name, effects)
+            is_more_severe = is_failure and not previous_is_failure
+            if number <= previous_end and not is_more_severe:
                 continue  # the line belongs to the previous error's stack trace
-            match.crash = parse_crash(lines[match.number - 1 : match.number + MAX_LINES])
+
+            match = _Match(number, line, pattern_name, is_failure, parse_crash(lines[number - 1 : number + MAX_LINES]))
             previous_end = max(previous_end, match.last_line)
-            previous_is_failure = match.is_failure
-            if any(pattern.search(match.line) or pattern.search(match.error) for pattern in ignored):
+            previous_is_failure = is_failure
+            if any(pattern.search(line) or pattern.search(match.error) for pattern in ignored):
                 continue
             if effects & _FAILS_IO and _is_io_warning(match):  # drop the injected error, and the abort that follows it
-                previous_end = max(previous_end, match.number + _ABORT_LINES)
+                previous_end = max(previous_end, number + _ABORT_LINES)
             else:
                 yield match
-
-    def _matching_lines(self, log: str, lines: Sequence[str], effects: Set[Effect]) -> Iterator[_Match]:
-        patterns = [(DECLARED, re.compile(pattern)) for pattern in self.failure_patterns]
-        patterns += [(name, re.compile(pattern)) for name, pattern in self.patterns.items()]
-        warning_patterns = PATTERNS if effects & _EXCUSES else SUSPICIOUS
-        for number in _candidates(log, lines, [pattern for _, pattern in patterns]):
-            line = lines[number - 1]
-            for name, pattern in patterns:
-                if pattern.search(line):
-                    yield _Match(number, line, name, is_failure=self.strict or name not in warning_patterns)
-                    break
-
-
-def _is_io_warning(match: _Match) -> bool:
-    return not match.is_failure and bool(_IO_ERROR.search(f"{match.line} {match.error}"))
-
-
-def _describe(node: str, match: _Match) -> Anomaly:
-    if not match.is_failure:  # `_warning` completes this sentence
-        text = f"line {match.number} of {node}'s log, with {bounded(match.error.strip())}"
-    elif match.crash and match.crash.location:
-        # Users' --expected patterns match this text. Earlier releases named no Go function in it, so leave that out.
-        location = re.sub(r"(\.go:\d+) in .*", r"\1", match.crash.location)
-        text = f"{node} failed at {location} with {bounded(match.error)} (line {match.number} of its log)"
-    else:
-        text = f"{node}, line {match.number} of its log: {bounded(match.line)}"
-    details: dict[str, Any] = {"node": node, "line": match.number, "pattern": match.pattern_name}
-    if match.pattern_name != DECLARED:
-        crash = match.crash or last_crash([match.line]) or logged_error(match.line)
-        details |= crash.details if crash else {"site": match.pattern_name, "frames": []}
-    return Anomaly(kind="node-failed", text=text, details=details)
 
 
 def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[str]]) -> list[int]:
@@ -201,10 +191,30 @@ def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[st
     return sorted(numbers)
 
 
-def _warning(findings: Sequence[Anomaly]) -> str:
-    nodes = ", ".join(dict.fromkeys(finding.details["node"] for finding in findings))
-    amount = "a suspicious error, at" if len(findings) == 1 else f"{len(findings)} suspicious errors, the first at"
-    return f"{nodes} logged {amount} {findings[0].text.rstrip('.')}."
+def _is_io_warning(match: _Match) -> bool:
+    return not match.is_failure and bool(_IO_ERROR.search(f"{match.line} {match.error}"))
+
+
+def _anomaly(node: str, match: _Match) -> Anomaly:
+    if match.crash and match.crash.location:
+        # Users' --expected patterns match this text. Earlier releases named no Go function in it, so leave that out.
+        location = re.sub(r"(\.go:\d+) in .*", r"\1", match.crash.location)
+        text = f"{node} failed at {location} with {bounded(match.error)} (line {match.number} of its log)"
+    else:
+        text = f"{node}, line {match.number} of its log: {bounded(match.line)}"
+    details: dict[str, Any] = {"node": node, "line": match.number, "pattern": match.pattern_name}
+    if match.pattern_name != DECLARED:
+        crash = match.crash or last_crash([match.line]) or logged_error(match.line)
+        details |= crash.details if crash else {"site": match.pattern_name, "frames": []}
+    return Anomaly(kind="node-failed", text=text, details=details)
+
+
+def _warning(suspicious: Sequence[tuple[str, _Match]]) -> str:
+    nodes = ", ".join(dict.fromkeys(node for node, _ in suspicious))
+    amount = "a suspicious error, at" if len(suspicious) == 1 else f"{len(suspicious)} suspicious errors, the first at"
+    first_node, first = suspicious[0]
+    error = bounded(first.error.strip()).rstrip(".")
+    return f"{nodes} logged {amount} line {first.number} of {first_node}'s log, with {error}."
 
 
 def refused_starts(nemesis: Iterable[Event]) -> dict[str, set[str]]:

@@ -1,16 +1,19 @@
-"""Decides whether a server's exit was a crash of its own, or the result of a fault.
+"""Decides whether a server's exit was a crash of its own, or the result of a fault. There are three steps:
 
-`downtimes` turns the faults into the periods in which they may end a server's process. `is_crash` compares one exit
-with those, and `check_exits` reports the crashes of a run, with the reasons that the servers logged.
+1. `downtimes` turns each fault into a `Downtime`, the period in which it may end a server's process.
+2. `is_crash` compares an exit with the downtimes. One *covers* the exit if the node and the time fit, and has *caused*
+   it if the manner of the exit fits too.
+3. `check_exits` reports the crashes, each with the reason from its process's part of the log.
 
-Healing a kill starts a new process. The fault does not excuse an exit of that one: the server has failed to recover.
+For example, n1 is killed at 2 s, and the healing starts a new process at 5 s, which exits with code 1. The downtime
+covers both exits, but caused only the first. The second is a crash if the healing fails, and otherwise a warning.
 """
 
 from __future__ import annotations
 
 from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from operator import attrgetter
 from typing import Any, Final
 
@@ -122,8 +125,6 @@ class Downtime:
     targets: Sequence[str]
     effects: Effects
     begin: int
-    undeclared_kind: str | None = None
-    """The kind of the fault, if it declares no effects, so that they are only assumed."""
     healing: int | None = None
     """When its healing began, if it has. From then on, the fault kills nothing more."""
     end: int | None = None
@@ -133,6 +134,8 @@ class Downtime:
     """True if it asked the servers to stop, rather than killing them."""
     kills_child: bool = False
     """True if it kills only a child process. The parent may then take a while to stop the others, and exit."""
+    undeclared_kind: str | None = None
+    """The kind of the fault, if it declares no effects, so that they are only assumed."""
 
     def covers(self, exited: ServerExit) -> bool:
         """Returns True for an exit of a target during the period."""
@@ -141,38 +144,26 @@ class Downtime:
         delay_ns = QUIT_DELAY_NS if self.effects & MAKES_SERVERS_QUIT or self.kills_child else 0
         return self.end is None or exited.earliest <= self.end + delay_ns
 
+    def was_healing_at_start(self, exited: ServerExit) -> bool:
+        """Returns whether the healing had begun by the time that the process started."""
+        return self.healing is not None and exited.started > self.healing
+
+    def was_disk_repaired_at_start(self, exited: ServerExit) -> bool:
+        """Returns whether this is a disk fault that left the process a working disk and undamaged files."""
+        only_impairs_disk = (self.effects & MAKES_SERVERS_QUIT) == {Effect.IMPAIRS_DISK}
+        return only_impairs_disk and self.was_healing_at_start(exited)
+
     def caused(self, exited: ServerExit) -> bool:
-        """Returns whether this fault accounts for an exit that it covers."""
+        """Returns whether this fault accounts for an exit that it covers. The first case that applies decides."""
         if exited.code in (None, KILLED):
             return True
+        if self.heal_failed and self.was_disk_repaired_at_start(exited):  # a server must start on a healthy disk
+            return False
         if self.effects & MAKES_SERVERS_QUIT:
-            # A server may exit at a disk error, but must be able to start again if its files were not damaged.
-            cannot_start_on_healthy_disk = self.heal_failed and self.was_repaired_before(exited)
-            return not cannot_start_on_healthy_disk
+            return True
         if self.graceful and exited.code in _PROGRAM_ERRORS:
             return False
-        return self.healing is None or exited.started <= self.healing  # a process that the healing started must stay up
-
-    def was_repaired_before(self, exited: ServerExit) -> bool:
-        """Returns whether this fault only impaired a disk, and was being healed before the process started."""
-        only_impairs_disk = (self.effects & MAKES_SERVERS_QUIT) == {Effect.IMPAIRS_DISK}
-        return only_impairs_disk and self.healing is not None and exited.started > self.healing
-
-
-def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
-    """Returns whether a server exited by itself."""
-    if exited.expected:
-        return False
-    covering = [period for period in periods if period.covers(exited)]
-    if not covering:
-        return True
-    causes = [period for period in covering if period.caused(exited)]
-    never_came_back = any(period.heal_failed for period in covering)
-    if never_came_back:
-        # A disk fault that was repaired before this process started does not explain the exit.
-        return all(cause.was_repaired_before(exited) for cause in causes)
-    # A server may need several attempts to start, for example until a peer is back. So ordinary exit codes are allowed.
-    return exited.signalled and not causes
+        return not self.was_healing_at_start(exited)  # a process that the healing started must stay up
 
 
 def _evidence_with(event: Event, key: str) -> dict[str, dict[str, Any]]:
@@ -202,34 +193,34 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
 
 def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
     """Returns a fault's period. The final heal is the one that ends all faults after the main phase."""
-    request = fault.recorded[0]
+    request, injection_result = fault.recorded[0], fault.begun
+    targets, effects = request.value.get("targets", ()), effects_of(request)
     heals = [event for event in fault.recorded if event.value.get("action") == "end"]
-    period = Downtime(
-        request.value.get("targets", ()),
-        effects_of(request),
+    heal_failed = any(event.type is EventType.FAIL for event in heals)
+
+    if heals and heals[-1].type is EventType.OK:
+        end = heals[-1].time
+    elif injection_result is None or injection_result.type is not EventType.FAIL:  # the fault is still active
+        end = None
+    elif final_heal_failed and effects.isdisjoint(MAKES_SERVERS_QUIT):
+        # A kill failed, and so did the final heal. The server may have been exiting at every start, so that there was
+        # nothing to kill. A healing that begins at once and fails makes those exits crashes.
+        return Downtime(
+            targets, effects, request.time, healing=request.time, end=injection_result.time, heal_failed=True
+        )
+    else:  # the harness undoes a failed injection at once
+        end = None if heal_failed else injection_result.time
+    return Downtime(
+        targets,
+        effects,
         request.time,
-        undeclared_kind=fault.kind if declared_effects(request) is None else None,
         healing=heals[0].time if heals else None,
-        heal_failed=any(event.type is EventType.FAIL for event in heals),
+        end=end,
+        heal_failed=heal_failed,
         graceful=any(map(_is_graceful_stop, fault.recorded)),
         kills_child=bool(fault.details.get(CHILD)),
+        undeclared_kind=fault.kind if declared_effects(request) is None else None,
     )
-    if heals and heals[-1].type is EventType.OK:
-        return replace(period, end=heals[-1].time)
-    if fault.begun is not None and fault.begun.type is EventType.FAIL:
-        return _after_failed_injection(period, fault.begun.time, final_heal_failed)
-    return period
-
-
-def _after_failed_injection(period: Downtime, failed_ns: int, final_heal_failed: bool) -> Downtime:
-    """Ends the period when its injection failed, because the harness undoes such a fault at once."""
-    only_kills = period.effects.isdisjoint(MAKES_SERVERS_QUIT)
-    if only_kills and final_heal_failed:
-        # There may have been nothing to kill, because the server was exiting at every start. Those exits are crashes.
-        return Downtime(
-            period.targets, period.effects, period.begin, healing=period.begin, end=failed_ns, heal_failed=True
-        )
-    return period if period.heal_failed else replace(period, end=failed_ns)
 
 
 def _final_downtime(request: Event, latest: Event) -> Downtime:
@@ -245,72 +236,28 @@ def _final_downtime(request: Event, latest: Event) -> Downtime:
     )
 
 
-def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
-    """Reports the crashes among a run's exits. If a disk was full without any fault, the verdict is only unknown."""
-    events = list(nemesis)
-    periods = downtimes(events)
-    warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
-    anomalies = []
-    unknown_reason = None
-    for exited, log, lines_before in _with_logs(sorted(exits, key=attrgetter("time")), logs or {}):
-        if not is_crash(exited, periods):
-            for subject, warning in _exit_warnings(exited, periods, log).items():
-                warnings.setdefault(subject, warning)
-        elif any(_DISK_FULL in line.lower() for line in exited.log):
-            unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
-        else:
-            anomalies.append(_anomaly(exited, events, log, lines_before))
-    verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
-    return Result(
-        checker=NAME,
-        verdict=Verdict.INVALID if anomalies else verdict,
-        anomalies=_limit_crashes(anomalies),
-        reason=unknown_reason,
-        operations=len(exits),
-        details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
-    )
+def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
+    """Returns whether a server exited by itself. The first case that applies decides."""
+    if exited.expected:
+        return False
+    covering = [period for period in periods if period.covers(exited)]
+    if not covering:
+        return True
+    never_came_back = any(period.heal_failed for period in covering)
+    for period in covering:
+        # Whichever fault's healing failed, a disk that had been repaired is no excuse for staying down.
+        if never_came_back and period.was_disk_repaired_at_start(exited):
+            continue
+        if period.caused(exited):
+            return False
+    # A server may need several attempts to start, for example until a peer is back, but it must not die of a signal.
+    return never_came_back or exited.signalled
 
 
-def _exit_warnings(exited: ServerExit, periods: Sequence[Downtime], log: Sequence[str]) -> dict[str, str]:
-    """Warns of an exit that is not a crash, unless a fault's declared effects explain it. The key is the subject."""
-    causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
-    if not causes:
-        return {exited.node: f"{_why_no_crash(exited)} {exited.describe(log=log)}"}
-    if all(cause.undeclared_kind for cause in causes):
-        kind = str(causes[0].undeclared_kind)
-        text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
-        return {kind: f"{text} {declaration_advice(kind)}"}
-    return {}
+def _split_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
+    """Yields each exit, the lines that its process logged, and the number of lines before those.
 
-
-def _why_no_crash(exited: ServerExit) -> str:
-    """Returns the start of a warning, which `ServerExit.describe` continues with "at 3.000 s: ..."."""
-    if (faulty := exited.faulty_dependencies) is None:
-        return "A server exited by design" if exited.expected else "A restart failed and was repeated"
-    occasion = f"after a fault on {' and '.join(faulty)}" if faulty else "during startup"
-    return f"A service relied on its restart policy {occasion},"
-
-
-def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
-    """Returns warnings about servers that had to be killed because they did not exit: the last one for each cause."""
-    warnings = {}
-    for event in nemesis:
-        for node, evidence in _evidence_with(event, SILENT_FOR).items():
-            warnings[SILENT_FOR] = (
-                f"{node} neither exited at a disk error nor responded within {evidence[SILENT_FOR]} s of the repair, "
-                "so it was killed."
-            )
-        for node, evidence in _evidence_with(event, FORCED).items():
-            if evidence[FORCED]:
-                warnings[FORCED] = (
-                    f"{node} was killed, because it was still running {evidence.get('waited_s')} s after its stop "
-                    "signal. Check that the signal reaches the server, or raise the grace period."
-                )
-    return warnings
-
-
-def _with_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
-    """Yields each exit, what its node logged since the previous one, and the number of lines before that."""
+    All processes of a node write to one log. It is cut after the last lines that were recorded with each exit."""
     lines_of = {node: logs.get(node, "").splitlines() for node in {exited.node for exited in exits}}
     consumed = dict.fromkeys(lines_of, 0)
     for exited in exits:
@@ -336,7 +283,72 @@ def _end_of_process(exited: ServerExit, lines: Sequence[str], begin: int) -> int
 
 def process_log(exited: ServerExit, exits: Sequence[ServerExit], log: str) -> list[str]:
     """Returns the part of a node's log that one of its `exits` ends."""
-    return next((lines for each, lines, _ in _with_logs(exits, {exited.node: log}) if each == exited), [])
+    return next((lines for each, lines, _ in _split_logs(exits, {exited.node: log}) if each == exited), [])
+
+
+def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
+    """Reports the crashes among a run's exits. If a disk was full without any fault, the verdict is only unknown."""
+    events = list(nemesis)
+    periods = downtimes(events)
+    warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
+    anomalies = []
+    unknown_reason = None
+    for exited, log, lines_before in _split_logs(sorted(exits, key=attrgetter("time")), logs or {}):
+        if not is_crash(exited, periods):
+            for subject, warning in _exit_warnings(exited, periods, log).items():
+                warnings.setdefault(subject, warning)
+        elif any(_DISK_FULL in line.lower() for line in exited.log):
+            unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
+        else:
+            anomalies.append(_anomaly(exited, events, log, lines_before))
+    verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
+    return Result(
+        checker=NAME,
+        verdict=Verdict.INVALID if anomalies else verdict,
+        anomalies=_limit_crashes(anomalies),
+        reason=unknown_reason,
+        operations=len(exits),
+        details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
+    )
+
+
+def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
+    """Returns warnings about servers that had to be killed because they did not exit: the last one for each cause."""
+    warnings = {}
+    for event in nemesis:
+        for node, evidence in _evidence_with(event, SILENT_FOR).items():
+            warnings[SILENT_FOR] = (
+                f"{node} neither exited at a disk error nor responded within {evidence[SILENT_FOR]} s of the repair, "
+                "so it was killed."
+            )
+        for node, evidence in _evidence_with(event, FORCED).items():
+            if evidence[FORCED]:
+                warnings[FORCED] = (
+                    f"{node} was killed, because it was still running {evidence.get('waited_s')} s after its stop "
+                    "signal. Check that the signal reaches the server, or raise the grace period."
+                )
+    return warnings
+
+
+def _exit_warnings(exited: ServerExit, periods: Sequence[Downtime], log: Sequence[str]) -> dict[str, str]:
+    """Returns at most one warning about an exit that is not a crash, keyed by a kind of fault or by the node."""
+    causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
+    if any(not cause.undeclared_kind for cause in causes):  # a fault's declared effects explain the exit
+        return {}
+    if causes:
+        kind = str(causes[0].undeclared_kind)
+        text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
+        return {kind: f"{text} {declaration_advice(kind)}"}
+
+    if exited.faulty_dependencies:
+        excuse = f"A service relied on its restart policy after a fault on {' and '.join(exited.faulty_dependencies)},"
+    elif exited.faulty_dependencies is not None:
+        excuse = "A service relied on its restart policy during startup,"
+    elif exited.expected:
+        excuse = "A server exited by design"
+    else:
+        excuse = "A restart failed and was repeated"
+    return {exited.node: f"{excuse} {exited.describe(log=log)}"}
 
 
 def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], lines_before: int) -> Anomaly:

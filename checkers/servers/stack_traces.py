@@ -1,8 +1,10 @@
-"""Extracts the error and its source location from a stack trace in a server's log.
+"""Extracts the error and its source location from a server's log. Each part of this file builds on those before it:
 
-`parse_crash` reads a trace that starts at a known line, and `last_crash` searches the end of a log for the reason why a
-process died. Both return a `Crash`. Its `site` is the error and the location without anything that varies between
-runs, which lets a search recognize the same crash again. `innermost` and `short_error` shorten an error's text.
+1. `bounded`, `innermost` and `short_error` shorten the text of an error.
+2. A `Crash` holds an error and its location. Its `site` lets a search recognize the same crash in another run.
+3. `parse_crash` reads a stack trace that starts at a known line.
+4. `logged_error` reads an error from a single line.
+5. `last_crash` searches the end of a log for the reason why a process died.
 """
 
 from __future__ import annotations
@@ -15,213 +17,28 @@ from typing import Final, NamedTuple
 
 import msgspec
 
-MAX_LINES: Final = 400
-"""How far a stack trace is followed."""
+# 1. The text of an error.
 
-# Stack traces, by language.
-_TRACEBACK: Final = "Traceback (most recent call last)"
-_CHAINED: Final = ("The above exception was the direct cause", "During handling of the above exception")
-_PYTHON_FRAME: Final = re.compile(r'\s+File "(.+)", line (\d+), in (.+)')
-_GO_PANIC: Final = ("panic: ", "fatal error: ")
-_GO_FRAME: Final = re.compile(r"\t(\S+\.go):(\d+)")
-_RUST_PANIC: Final = re.compile(r"panicked at (\S+\.rs):(\d+):\d+:$")
-_JAVA_THREAD: Final = re.compile(r'Exception in thread "[^"]*" (.+)')
-_JAVA_EXCEPTION: Final = re.compile(r"(?:Caused by: )?((?:[\w$]+\.)+[\w$]*(?:Exception|Error)\b.*)")
-_JAVA_FRAME: Final = re.compile(r"\s+at (?:\S+/)?(\S+)\((\S+):(\d+)\)")
-_NATIVE_FRAME: Final = re.compile(
-    # gdb and sanitizers: #1 0x4f2a in flush(int) src/log.cc:17:3
-    r"\s*#\d+ +(?P<address>0x[0-9a-f]+) (?:in )?(?P<function><unknown>|[^\s(]+)(?:.* (?P<file>\S+:\d+)(?::\d+)?$)?"
-    # glibc: ./server(flush+0x1c) [0x4f2a]
-    r"|\S+\((?P<symbol>[^()+]*)(?:\(.*\))?\+0x[0-9a-f]+\) ?\[(?P<bracketed>0x[0-9a-f]+)\]"
-)
-_REPORTING_FRAME: Final = re.compile(
-    r"(?:^|/)runtime/|go\.uber\.org/zap|(?:^|/)log/log\.go|logger\.go|capnslog|logrus"
-    r"|^(?:__libc_start|_start$|start_thread|_*clone)"
-    r"|stacktrace|backtrace|fatal_signal|signal_?handler|__restore_rt|__interceptor|__assert|\b(?:abort|raise|gsignal)\b",
-    re.IGNORECASE,
-)
-"""Frames that start a thread or report a crash, and so are the same for every bug."""
-
-# Log lines that report an error.
-_FATAL_REPORTS: Final = (
-    re.compile(r"^(?:panic: |fatal error: ).*"),
-    re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
-    re.compile(r"ERROR: \w+Sanitizer\b.*|\bcrashed by signal\b.*|\bAssertion failure\b.*"),
-    re.compile(r"(?:\b[\w.-]+ )?\b(?:[Gg]ot|[Ff]atal) signal:? (?:4|6|7|8|11)\b"),
-)
-"""Lines that a process writes only as it dies, the most informative first. A long report may follow such a line."""
-_SEVERE: Final = re.compile(
-    r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|EMER|ERROR|ERR)\b[]:|]*| [CF] \| |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
-)
-"""The severity of an error, in the common formats of logs."""
-_LINE_PREFIX: Final = re.compile(
-    r"^.{0,60}?\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[-+]\d\d:?\d\d)?[]\s|:]*(?:\d+\|\w+\|[A-Z]+\||(?P<warning>#) )?"
-)
-"""A timestamp, and the fields that Redis and Open vSwitch put around it."""
-_COMPLAINT: Final = re.compile(
-    r"\b(?:error|fail(?:ed|ure|s)?|cannot|can't|could not|couldn't|unable|invalid|corrupt\w*|bad|unexpected|no such"
-    r"|denied|already in use|unknown|unsupported|missing|not found|mismatch|refus\w+)\b",
-    re.IGNORECASE,
-)
-"""Words that show a message without a severity to be an error."""
-
-# The parts of an error's text.
-_VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
-"""Absolute paths, quoted names, and runs of numbers, addresses and ids."""
 MAX_QUOTED_CHARACTERS: Final = 500
 MIN_CLAUSE_WORDS: Final = 4
-_CLAUSE_END: Final = re.compile(r"[:;.!] ")
+
+
+def bounded(line: str) -> str:
+    """Truncates a log line that is too long to quote, such as a dump of data."""
+    excess = len(line) - MAX_QUOTED_CHARACTERS
+    return f"{line[:MAX_QUOTED_CHARACTERS]} [{excess:,} more characters]" if excess > 0 else line
+
+
 _NESTED: Final = re.compile(
     r'(?:(?:[{,] ?(?:source|cause|inner|err|error|message|msg|reason): |\w\((?=")|; nested exception is )'
     r"(?:\w+(?:(?:::|\.)\w+)+: )*)\"?",
     re.IGNORECASE,
 )
 """Where a structure such as Rust's `Io { source: Error("...") }` holds another error, up to that error's own words."""
-_STRUCTURE_START: Final = re.compile(r"\w(?:\(| \{)|; nested")
-_NESTED_END: Final = re.compile(r'"[,)\s]|"$| }|, \w+: |\)+$')
+_NESTED_END: Final = re.compile(r'"[,)\s]|"$| }|, \w+: |\)+$')  # a closing quote or bracket, or the next field
+_STRUCTURE_START: Final = re.compile(r"\w(?:\(| \{)|; nested")  # `Error(`, `Io {` or "; nested"
 _DATA: Final = re.compile(r"\b[A-Z]\w*(?:\(| \{)")
 """The start of a dumped structure, such as `Some(` or `LogId {`."""
-_WRAPPER: Final = re.compile(r"[^:]*\b(?:failed to|unable to|cannot|could not|error \w+ing)\b[^:]*: ", re.IGNORECASE)
-"""A clause with which Go programs, among others, wrap an error."""
-
-MAX_FRAMES: Final = 4
-MAX_NATIVE_FRAMES: Final = 10
-"""Frames further down are those of the thread's start."""
-MAX_SITE_CHARACTERS: Final = 200
-MAX_REPORT_LINES: Final = 5000
-"""How far from the end of a log a fatal report is looked for."""
-MAX_SHUTDOWN_LINES: Final = 8
-"""How many of a log's last messages may hold the JVM exception that ended the server."""
-MAX_FAREWELL_LINES: Final = 2
-"""How many lines such as "shutting down" may follow the error that ended a server."""
-MAX_TRAILING_LINES: Final = 40
-"""An exception that is followed by this many lines of log was probably handled."""
-
-
-class Crash(NamedTuple):
-    error: str
-    location: str = ""
-    lines: int = 1
-    """The number of log lines that belong to this crash and need no report of their own."""
-    frames: Sequence[str] = ()
-    """The top of the stack, innermost first."""
-
-    @property
-    def details(self) -> dict[str, object]:
-        """What an anomaly records about the crash."""
-        error = bounded(self.error.strip())
-        return {"site": self.site, "error": error, "location": self.location, "frames": [*self.frames]}
-
-    @property
-    def site(self) -> str:
-        """Identifies the crash across runs and commits: it has no addresses, numbers or line numbers."""
-        error = innermost(self.error.removesuffix(" [recovered]"))  # Go adds this to a panic that was raised again
-        error = _VARIABLE.sub("#", error).strip()
-        error = re.sub(r'"[^"]*"', _mask_quoted_data, error)
-        while len(error) > MAX_SITE_CHARACTERS:  # cut it at a word boundary
-            error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
-        # Line numbers, the versions of Go modules and the numbers of Go closures change between commits.
-        location = re.sub(r":\d+|@v[\w.+-]+|\.func[\d.]+", "", self.location)
-        return f"{error} at {location}" if location else error
-
-
-def _mask_quoted_data(quoted: re.Match[str]) -> str:
-    """Replaces quoted text that has many variable parts, which makes it data rather than a message."""
-    return "#" if quoted[0].count("#") > 2 else quoted[0]
-
-
-def parse_crash(lines: Sequence[str]) -> Crash | None:
-    """Parses the Python, Go, Rust or JVM stack trace that the first line starts or announces."""
-    return _parse_python(lines) or _parse_go(lines) or _parse_rust(lines) or _parse_java(lines)
-
-
-def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
-    """Returns why a process died, given its log.
-
-    `gave_up` means that the process exited by itself with an error code. An ordinary error message then counts too."""
-    if not lines:
-        return None
-    crash = _last_fatal_report(lines[-MAX_REPORT_LINES:]) or _last_stack_trace(lines[-MAX_LINES:])
-    if crash is None and gave_up:
-        return _logged_exception(lines[-MAX_LINES:]) or _last_error(lines)
-    return crash
-
-
-def _last_fatal_report(lines: Sequence[str]) -> Crash | None:
-    for pattern in _FATAL_REPORTS:
-        for start in reversed(range(len(lines))):
-            if headline := pattern.search(lines[start]):
-                report = lines[start : start + MAX_LINES]
-                return _parse_go(report) or _parse_native(headline[0].strip(), report)
-    return None
-
-
-def _last_stack_trace(lines: Sequence[str]) -> Crash | None:
-    for start in reversed(range(len(lines))):
-        tail = lines[start:]
-        crash = _parse_python(tail) or _parse_rust(tail) or _parse_java(tail)
-        if crash is not None and len(tail) - crash.lines < MAX_TRAILING_LINES:
-            return crash
-    return None
-
-
-def _last_error(lines: Sequence[str]) -> Crash | None:
-    """Returns the error in the last line, or else an error that was logged just before."""
-    if error := logged_error(lines[-1]) or _error_without_severity(lines[-1]):
-        return error
-    preceding_lines = lines[-MAX_FAREWELL_LINES - 1 : -1]
-    for line in reversed(preceding_lines):
-        if error := logged_error(line):
-            return error
-    return None
-
-
-def _error_without_severity(line: str) -> Crash | None:
-    prefix = _LINE_PREFIX.match(line)
-    message = _LINE_PREFIX.sub("", line, count=1).strip()
-    if message.startswith("{"):  # a JSON record always states its severity
-        return None
-    is_redis_warning = prefix is not None and prefix["warning"] is not None
-    return Crash(message) if is_redis_warning or _COMPLAINT.search(message) else None
-
-
-def _logged_exception(lines: Sequence[str]) -> Crash | None:
-    """Returns the root cause of a JVM exception that a server logged as an error just before it exited."""
-    message_starts = [number for number, line in enumerate(lines) if _is_unindented(line)]
-    for start in reversed(message_starts[-MAX_SHUTDOWN_LINES:]):
-        if exception := _JAVA_EXCEPTION.match(lines[start]):
-            is_error = _SEVERE.search(_last_log_message(lines[:start]))
-            return _with_java_frames(exception[1], lines[start:]) if is_error else None
-    return None
-
-
-def _last_log_message(lines: Sequence[str]) -> str:
-    """Returns the last line that is not part of a JVM stack trace."""
-    return next((line for line in reversed(lines) if _is_unindented(line) and not _JAVA_EXCEPTION.match(line)), "")
-
-
-def _is_unindented(line: str) -> bool:
-    return bool(line) and not line[0].isspace()
-
-
-def logged_error(line: str) -> Crash | None:
-    """Returns the message of a line that was logged as an error, without its timestamp."""
-    with suppress(msgspec.MsgspecError, UnicodeError, RecursionError):  # if it is not JSON, read it as plain text
-        record = msgspec.json.decode(_without_cut_field(line), type=dict[str, object])
-        severity = record.get("level") or record.get("s")  # MongoDB writes "s": "F" for fatal
-        if str(severity).lower() in ("fatal", "panic", "error", "f"):
-            message = ": ".join(str(record[name]) for name in ("msg", "error") if name in record)
-            return Crash(message, str(record.get("caller", "")))
-        return None
-    level = _SEVERE.search(line)
-    return Crash(line[level.end() :].strip()) if level else None
-
-
-def _without_cut_field(line: str) -> str:
-    """Closes a JSON record that was shortened within its last field, which is usually a stack trace."""
-    if line.startswith("{") and not line.rstrip().endswith("}"):
-        return line.rpartition(',"')[0] + "}"
-    return line
 
 
 def innermost(error: str) -> str:
@@ -237,12 +54,17 @@ def innermost(error: str) -> str:
 
 
 def _without_data(message: str) -> str:
-    """Cuts a message before a dumped structure, and before the colon that introduces it."""
+    """Returns "bad entry" for "bad entry: got LogId { term: 2 }"."""
     data = _DATA.search(message)
     if data is None:
         return message
     before = message[: data.start()]
     return before.rpartition(": ")[0] or before
+
+
+_WRAPPER: Final = re.compile(r"[^:]*\b(?:failed to|unable to|cannot|could not|error \w+ing)\b[^:]*: ", re.IGNORECASE)
+"""A clause with which Go programs, among others, wrap an error."""
+_CLAUSE_END: Final = re.compile(r"[:;.!] ")
 
 
 def short_error(error: str, limit: int = 120) -> str:
@@ -269,46 +91,121 @@ def _cut_after_long_clause(error: str, clause_start: int) -> str:
     return error
 
 
-def bounded(line: str) -> str:
-    """Truncates a log line that is too long to quote, such as a dump of data."""
-    excess = len(line) - MAX_QUOTED_CHARACTERS
-    return f"{line[:MAX_QUOTED_CHARACTERS]} [{excess:,} more characters]" if excess > 0 else line
+# 2. A crash and its site.
+
+MAX_SITE_CHARACTERS: Final = 200
+_VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
+"""Absolute paths, quoted names, and runs of numbers, addresses and ids."""
+
+
+class Crash(NamedTuple):
+    error: str
+    location: str = ""
+    lines: int = 1
+    """The number of log lines that belong to this crash and need no report of their own."""
+    frames: Sequence[str] = ()
+    """The top of the stack, innermost first."""
+
+    @property
+    def details(self) -> dict[str, object]:
+        """What an anomaly records about the crash."""
+        error = bounded(self.error.strip())
+        return {"site": self.site, "error": error, "location": self.location, "frames": [*self.frames]}
+
+    @property
+    def site(self) -> str:
+        """Identifies the crash across runs and commits: "no entry 17" at log.go:42 is "no entry # at log.go"."""
+        error = innermost(self.error.removesuffix(" [recovered]"))  # Go adds this to a panic that was raised again
+        error = _VARIABLE.sub("#", error).strip()
+        error = re.sub(r'"[^"]*"', _mask_quoted_data, error)
+        while len(error) > MAX_SITE_CHARACTERS:  # cut it at a word boundary
+            error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
+        # Line numbers, the versions of Go modules and the numbers of Go closures change between commits.
+        location = re.sub(r":\d+|@v[\w.+-]+|\.func[\d.]+", "", self.location)
+        return f"{error} at {location}" if location else error
+
+
+def _mask_quoted_data(quoted: re.Match[str]) -> str:
+    """Replaces quoted text that has many variable parts, which makes it data rather than a message."""
+    return "#" if quoted[0].count("#") > 2 else quoted[0]
+
+
+# 3. Stack traces, by language.
+
+MAX_LINES: Final = 400
+"""How far a stack trace is followed."""
+MAX_FRAMES: Final = 4
+
+
+def parse_crash(lines: Sequence[str]) -> Crash | None:
+    """Parses the Python, Go, Rust or JVM stack trace that the first line starts or announces."""
+    return _parse_python(lines) or _parse_go(lines) or _parse_rust(lines) or _parse_java(lines)
+
+
+def _short_path(path: str) -> str:
+    """Keeps the file and its directory, so that the location does not depend on where the server is installed."""
+    return "/".join(path.split("/")[-2:])
+
+
+def _is_unindented(line: str) -> bool:
+    return bool(line) and not line[0].isspace()
+
+
+_TRACEBACK: Final = "Traceback (most recent call last)"
+_CHAINED: Final = ("The above exception was the direct cause", "During handling of the above exception")
+_PYTHON_FRAME: Final = re.compile(r'\s+File "(.+)", line (\d+), in (.+)')
 
 
 def _parse_python(lines: Sequence[str]) -> Crash | None:
-    """Returns the last exception of a chain, with its innermost frames."""
-    start = next((number for number, line in enumerate(lines[:2]) if line.startswith(_TRACEBACK)), None)
+    """Returns the last exception of a chain. Each has indented frames, outermost first, and then its error."""
+    start = next((index for index, line in enumerate(lines[:2]) if line.startswith(_TRACEBACK)), None)
     if start is None:
         return None
     crash = None
     frames: list[str] = []
-    for number, line in enumerate(lines[start:], start + 1):
+    for index, line in enumerate(lines[start:], start):
         if frame := _PYTHON_FRAME.fullmatch(line):
-            frames.insert(0, f"{_short_path(frame[1])}:{frame[2]} in {frame[3]}")
-        elif frames and _is_unindented(line):  # this line has the exception
-            crash = Crash(line, frames[0], lines=number, frames=frames[:MAX_FRAMES])
-            frames = []
-            if not any(following.startswith(_CHAINED) for following in lines[number : number + 2]):
+            path, line_number, function = frame.groups()
+            frames.insert(0, f"{_short_path(path)}:{line_number} in {function}")
+        elif frames and _is_unindented(line):
+            crash = Crash(error=line, location=frames[0], lines=index + 1, frames=frames[:MAX_FRAMES])
+            chain_continues = any(following.startswith(_CHAINED) for following in lines[index + 1 : index + 3])
+            if not chain_continues:
                 break
+            frames = []
     return crash
 
 
+_GO_PANIC: Final = ("panic: ", "fatal error: ")
+_GO_FRAME: Final = re.compile(r"\t(?P<path>\S+\.go):(?P<line>\d+)")
+_REPORTING_FRAME: Final = re.compile(
+    r"(?:^|/)runtime/|go\.uber\.org/zap|(?:^|/)log/log\.go|logger\.go|capnslog|logrus"
+    r"|^(?:__libc_start|_start$|start_thread|_*clone)"
+    r"|stacktrace|backtrace|fatal_signal|signal_?handler|__restore_rt|__interceptor|__assert|\b(?:abort|raise|gsignal)\b",
+    re.IGNORECASE,
+)
+"""Frames that start a thread or report a crash, and so are the same for every bug."""
+
+
 def _parse_go(lines: Sequence[str]) -> Crash | None:
-    """Reads the first goroutine of a panic. Each frame has two lines: the call, and its file."""
+    """Reads the first goroutine of a panic. A frame has two lines, such as "raft.step(0x1)" and "raft/log.go:42"."""
     if not lines[0].startswith(_GO_PANIC):
         return None
     frames: list[str] = []
-    top_frame_line = 0
-    for number, (call, line) in enumerate(pairwise(lines), 2):
-        if frames and not line.strip():  # the next goroutine follows
+    lines_to_top_frame = 0
+    for lines_read, (call, source) in enumerate(pairwise(lines), start=2):
+        if frames and not source.strip():  # the next goroutine follows
             break
-        frame = _GO_FRAME.match(line)
-        if frame and not _REPORTING_FRAME.search(frame[1]):
-            function = "" if call.startswith("goroutine ") else f" in {_go_function(call)}"
-            if not frames:
-                top_frame_line = number
-            frames.append(f"{_short_path(frame[1])}:{frame[2]}{function}")
-    return Crash(lines[0], frames[0], lines=top_frame_line, frames=frames[:MAX_FRAMES]) if frames else None
+        frame = _GO_FRAME.match(source)
+        if frame is None or _REPORTING_FRAME.search(frame["path"]):
+            continue
+        if not frames:
+            lines_to_top_frame = lines_read
+        function = "" if call.startswith("goroutine ") else f" in {_go_function(call)}"
+        frames.append(f"{_short_path(frame['path'])}:{frame['line']}{function}")
+    if not frames:
+        return None
+    return Crash(error=lines[0], location=frames[0], lines=lines_to_top_frame, frames=frames[:MAX_FRAMES])
 
 
 def _go_function(call: str) -> str:
@@ -316,6 +213,16 @@ def _go_function(call: str) -> str:
     end_of_name = "(" if call.endswith(")") else " in "
     function = call.removeprefix("created by ").rpartition(end_of_name)[0] or call
     return function.rpartition("/")[2]
+
+
+MAX_NATIVE_FRAMES: Final = 10
+"""Frames further down are those of the thread's start."""
+_NATIVE_FRAME: Final = re.compile(
+    # gdb and sanitizers: #1 0x4f2a in flush(int) src/log.cc:17:3
+    r"\s*#\d+ +(?P<address>0x[0-9a-f]+) (?:in )?(?P<function><unknown>|[^\s(]+)(?:.* (?P<file>\S+:\d+)(?::\d+)?$)?"
+    # glibc: ./server(flush+0x1c) [0x4f2a]
+    r"|\S+\((?P<symbol>[^()+]*)(?:\(.*\))?\+0x[0-9a-f]+\) ?\[(?P<bracketed>0x[0-9a-f]+)\]"
+)
 
 
 def _parse_native(error: str, lines: Sequence[str]) -> Crash:
@@ -331,11 +238,18 @@ def _parse_native(error: str, lines: Sequence[str]) -> Crash:
     return Crash(error, frames=addresses[:MAX_FRAMES])
 
 
+_RUST_PANIC: Final = re.compile(r"panicked at (\S+\.rs):(\d+):\d+:$")
+
+
 def _parse_rust(lines: Sequence[str]) -> Crash | None:
     panic = _RUST_PANIC.search(lines[0])
     if panic is None or len(lines) < 2:
         return None
     return Crash(f"panic: {lines[1]}", f"{_short_path(panic[1])}:{panic[2]}", lines=2)
+
+
+_JAVA_THREAD: Final = re.compile(r'Exception in thread "[^"]*" (.+)')
+_JAVA_FRAME: Final = re.compile(r"\s+at (?:\S+/)?(\S+)\((\S+):(\d+)\)")
 
 
 def _parse_java(lines: Sequence[str]) -> Crash | None:
@@ -354,6 +268,134 @@ def _with_java_frames(error: str, lines: Sequence[str]) -> Crash:
     return Crash(error, frames[0] if frames else "", frames=frames)
 
 
-def _short_path(path: str) -> str:
-    """Keeps the file and its directory, so that the location does not depend on where the server is installed."""
-    return "/".join(path.split("/")[-2:])
+# 4. Errors in a single log line.
+
+_SEVERE: Final = re.compile(
+    r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|EMER|ERROR|ERR)\b[]:|]*| [CF] \| |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
+)
+"""The severity of an error, in the common formats of logs."""
+
+
+def logged_error(line: str) -> Crash | None:
+    """Returns the message of a line that was logged as an error, without its timestamp."""
+    with suppress(msgspec.MsgspecError, UnicodeError, RecursionError):  # if it is not JSON, read it as plain text
+        record = msgspec.json.decode(_without_cut_field(line), type=dict[str, object])
+        severity = record.get("level") or record.get("s")  # MongoDB writes "s": "F" for fatal
+        if str(severity).lower() in ("fatal", "panic", "error", "f"):
+            message = ": ".join(str(record[name]) for name in ("msg", "error") if name in record)
+            return Crash(message, str(record.get("caller", "")))
+        return None
+    level = _SEVERE.search(line)
+    return Crash(line[level.end() :].strip()) if level else None
+
+
+def _without_cut_field(line: str) -> str:
+    """Closes a JSON record that was shortened within its last field, which is usually a stack trace."""
+    if line.startswith("{") and not line.rstrip().endswith("}"):
+        return line.rpartition(',"')[0] + "}"
+    return line
+
+
+_LINE_PREFIX: Final = re.compile(
+    r"^.{0,60}?\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[-+]\d\d:?\d\d)?[]\s|:]*(?:\d+\|\w+\|[A-Z]+\||(?P<warning>#) )?"
+)
+"""A timestamp, and the fields that Redis and Open vSwitch put around it."""
+_COMPLAINT: Final = re.compile(
+    r"\b(?:error|fail(?:ed|ure|s)?|cannot|can't|could not|couldn't|unable|invalid|corrupt\w*|bad|unexpected|no such"
+    r"|denied|already in use|unknown|unsupported|missing|not found|mismatch|refus\w+)\b",
+    re.IGNORECASE,
+)
+"""Words that show a message without a severity to be an error."""
+
+
+def _error_without_severity(line: str) -> Crash | None:
+    prefix = _LINE_PREFIX.match(line)
+    message = _LINE_PREFIX.sub("", line, count=1).strip()
+    if message.startswith("{"):  # a JSON record always states its severity
+        return None
+    is_redis_warning = prefix is not None and prefix["warning"] is not None
+    return Crash(message) if is_redis_warning or _COMPLAINT.search(message) else None
+
+
+# 5. The reason why a process died.
+
+MAX_REPORT_LINES: Final = 5000
+"""How far from the end of a log a fatal report is looked for."""
+
+
+def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
+    """Returns why a process died, given its log.
+
+    `gave_up` means that the process exited by itself with an error code. An ordinary error message then counts too."""
+    if not lines:
+        return None
+    crash = _last_fatal_report(lines[-MAX_REPORT_LINES:]) or _last_stack_trace(lines[-MAX_LINES:])
+    if crash is None and gave_up:
+        return _last_logged_java_exception(lines[-MAX_LINES:]) or _last_error_line(lines)
+    return crash
+
+
+_FATAL_REPORTS: Final = (
+    re.compile(r"^(?:panic: |fatal error: ).*"),
+    re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
+    re.compile(r"ERROR: \w+Sanitizer\b.*|\bcrashed by signal\b.*|\bAssertion failure\b.*"),
+    re.compile(r"(?:\b[\w.-]+ )?\b(?:[Gg]ot|[Ff]atal) signal:? (?:4|6|7|8|11)\b"),
+)
+"""Lines that a process writes only as it dies, the most informative first. A long report may follow such a line."""
+
+
+def _last_fatal_report(lines: Sequence[str]) -> Crash | None:
+    for pattern in _FATAL_REPORTS:
+        for start in reversed(range(len(lines))):
+            if headline := pattern.search(lines[start]):
+                report = lines[start : start + MAX_LINES]
+                return _parse_go(report) or _parse_native(headline[0].strip(), report)
+    return None
+
+
+MAX_TRAILING_LINES: Final = 40
+"""An exception that is followed by this many lines of log was probably handled."""
+
+
+def _last_stack_trace(lines: Sequence[str]) -> Crash | None:
+    for start in reversed(range(len(lines))):
+        tail = lines[start:]
+        crash = _parse_python(tail) or _parse_rust(tail) or _parse_java(tail)
+        if crash is not None and len(tail) - crash.lines < MAX_TRAILING_LINES:
+            return crash
+    return None
+
+
+MAX_SHUTDOWN_LINES: Final = 8
+"""How many of a log's last messages may hold the JVM exception that ended the server."""
+_JAVA_EXCEPTION: Final = re.compile(r"(?:Caused by: )?((?:[\w$]+\.)+[\w$]*(?:Exception|Error)\b.*)")
+
+
+def _last_logged_java_exception(lines: Sequence[str]) -> Crash | None:
+    """Returns the last JVM exception or "Caused by:", if the log message above its stack trace is an error."""
+    message_starts = [number for number, line in enumerate(lines) if _is_unindented(line)]
+    for start in reversed(message_starts[-MAX_SHUTDOWN_LINES:]):
+        if exception := _JAVA_EXCEPTION.match(lines[start]):
+            is_error = _SEVERE.search(_last_log_message(lines[:start]))
+            return _with_java_frames(exception[1], lines[start:]) if is_error else None
+    return None
+
+
+def _last_log_message(lines: Sequence[str]) -> str:
+    """Returns the last line that is not part of a JVM stack trace."""
+    return next((line for line in reversed(lines) if _is_unindented(line) and not _JAVA_EXCEPTION.match(line)), "")
+
+
+MAX_FAREWELL_LINES: Final = 2
+"""How many lines such as "shutting down" may follow the error that ended a server."""
+
+
+def _last_error_line(lines: Sequence[str]) -> Crash | None:
+    """Returns the error in the last line, or else an error that was logged just before."""
+    if error := logged_error(lines[-1]) or _error_without_severity(lines[-1]):
+        return error
+    preceding_lines = lines[-MAX_FAREWELL_LINES - 1 : -1]
+    for line in reversed(preceding_lines):
+        if error := logged_error(line):
+            return error
+    return None

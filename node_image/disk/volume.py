@@ -2,12 +2,18 @@
 
 It does no I/O except through its store. Errors are OSErrors with the errno that the kernel would return.
 
-All changes are numbered in one sequence, which models the journal of ext4 or XFS. A change's number is its *position*.
-Those file systems commit their whole journal whenever a sync has to store metadata, such as a new file size. A power
-failure therefore keeps all metadata up to the last committed position, unless it is *strict*. A strict failure may lose
-anything that POSIX does not guarantee, so it keeps a creation, rename or removal for sure only after a directory sync.
+All changes are numbered in one sequence, and a change's number is its *position*. Three things make a change durable:
 
-A *step* is one such change of names. `Namespace.journal` lists the steps that a strict failure may still lose.
+- A file's writes, resizes and holes wait in `Node.changes` until a sync or a write-back *stores* them.
+- A creation, rename or removal (a `Step`) waits in `Namespace.journal` until its directory is *synced*.
+- Whenever a sync stores metadata, such as a new size, ext4 and XFS *commit* all metadata up to the latest position: the
+  steps, resizes and holes of every file. POSIX does not guarantee this, so a *strict* power failure ignores commits.
+
+For example, a server creates "tmp" (position 1), writes to it (2), syncs it, and renames it to "wal" (3). The sync
+stores the write and commits position 2. A power failure may undo the rename, and a strict one the creation too.
+
+A failed sync leaves its writes in `Node.cached_only`. They can be read, but are stored only if their page changes
+again, when `Node.mark_dirty` returns them to `Node.changes`.
 """
 
 from __future__ import annotations
@@ -66,19 +72,32 @@ class Outage:
         return sum(loss.lost_bytes for loss in self.files)
 
 
+def os_error(number: int) -> OSError:
+    return OSError(number, os.strerror(number))
+
+
+def fail_if(fails: bool, number: int) -> None:
+    if fails:
+        raise os_error(number)
+
+
+def _check_size(size: int) -> None:
+    fail_if(size > MAX_FILE_BYTES, errno.EFBIG)
+
+
 class Volume:
     def __init__(self, store: Store) -> None:
         self.store = store
         self._names = Namespace()
         self._nodes: dict[Inode, Node] = {ROOT: Node(stat.S_IFDIR | 0o755)}
         self._last_inode: Inode = ROOT
-        self._risks: dict[Inode, str] = {}
+        self._content_at_risk: dict[Inode, str] = {}
         """The files whose whole content a power failure may lose. The value is "new data" if the unsynced changes began
         with an empty file, or "truncation" if they shrank it."""
         self.position = 0
         """The position of the latest change."""
         self._committed = 0
-        """The position up to which ext4 or XFS would have committed their journal."""
+        """The position up to which ext4 or XFS would have committed all metadata."""
         self._dirty_since: dict[Inode, int] = {}
         """The position of each file's first unsynced change. The file that has waited longest comes first."""
         self._dirty_bytes = 0
@@ -195,7 +214,8 @@ class Volume:
         if node.cached_only:
             node.mark_dirty(page for page, _ in split(Write(offset, data), BLOCK_BYTES))
         node.allocated.add(offset, end)
-        self._add_change(inode, node, Write(offset, data, self.touch(node)), max(node.size, end), len(data))
+        write = Write(offset, data, at=self.touch(node))
+        self._add_change(inode, node, write, size=max(node.size, end), data_bytes=len(data))
 
     def resize(self, inode: Inode, size: int) -> None:
         node = self.node(inode)
@@ -203,7 +223,7 @@ class Volume:
         if size < node.size:
             node.allocated.remove(size, MAX_FILE_BYTES)
             node.mark_dirty([page for page, write in node.cached_only.items() if write.end > size])
-        self._add_change(inode, node, Resize(size, self.touch(node)), size)
+        self._add_change(inode, node, Resize(size, at=self.touch(node)), size)
 
     def needs_space(self, inode: Inode, offset: int, size: int) -> bool:
         return not self.node(inode).allocated.covers(offset, offset + size)
@@ -221,15 +241,15 @@ class Volume:
         if offset < node.size:
             pages = [page for page, write in node.cached_only.items() if offset < write.end and write.offset < end]
             node.mark_dirty(pages)
-            self._add_change(inode, node, Hole(offset, end, self.touch(node)), node.size)
+            self._add_change(inode, node, Hole(offset, end, at=self.touch(node)), node.size)
 
     def _add_change(self, inode: Inode, node: Node, change: Change, size: int, data_bytes: int = 0) -> None:
         """Records an unsynced change, after which the file has this size. Writes files back if memory runs out."""
         was_empty = node.size == 0 and not node.changes
         if was_empty and size > 0:
-            self._risks[inode] = "new data"
+            self._content_at_risk[inode] = "new data"
         if size < node.size:
-            self._risks.setdefault(inode, "truncation")
+            self._content_at_risk.setdefault(inode, "truncation")
         node.changes.append(change)
         node.size = size
         self._dirty_since.setdefault(inode, change.at)
@@ -249,7 +269,7 @@ class Volume:
         """Serves fsync, or with `data_only` fdatasync."""
         self._flush(inode)
         node = self.node(inode)
-        # The journal is committed only if it still holds metadata that this kind of sync has to store.
+        # fdatasync has to commit the file's creation and its last fallocate, and fsync every change to the file.
         metadata_at = node.allocated_at if data_only else max(node.allocated_at, node.changed_at)
         if metadata_at > self._committed:
             self._committed = self.position
@@ -260,7 +280,7 @@ class Volume:
         self._sync_names(self._names.steps_to_sync(folder))
 
     def write_back(self, until: int) -> None:
-        """Stores the files whose first unsynced change is at or before a position, and commits the journal that far."""
+        """Stores the files whose first unsynced change is at or before a position, and commits that far."""
         for inode in [inode for inode, since in self._dirty_since.items() if since <= until]:
             self._flush(inode)
         self._committed = max(self._committed, until)
@@ -277,7 +297,7 @@ class Volume:
         self.collect_garbage()
 
     def _flush(self, inode: Inode) -> None:
-        """Stores a file's changes, and commits the journal if they have changed the file's size or blocks."""
+        """Stores a file's changes, and commits all metadata if they have changed the file's size or blocks."""
         node = self.node(inode)
         layout_changes = self._store(inode, node, node.changes)
         if layout_changes:
@@ -294,7 +314,7 @@ class Volume:
         self._dirty_bytes -= node.dirty_bytes
         node.changes, node.index, node.dirty_bytes = [], None, 0
         self._dirty_since.pop(inode, None)
-        self._risks.pop(inode, None)
+        self._content_at_risk.pop(inode, None)
 
     def fail_sync(self, inode: Inode) -> None:
         """Marks a file's unsynced pages as clean without storing them. The next sync stores only the file's size."""
@@ -318,55 +338,45 @@ class Volume:
 
         With `strict` or `any_byte`, an append may be cut at any byte rather than at a page boundary."""
         paths = self.paths()
-        survivors = {
-            inode: node.choose_survivors(rng, tear, any_byte=strict or any_byte)
-            for inode, node in self._nodes.items()
-            if node.changes or node.cached_only
-        }
-        losses = list(self._describe_losses(survivors, paths))
-        lost_steps = self._store_survivors(survivors, rng, strict=strict)
+        dirty_files = {inode: node for inode, node in self._nodes.items() if node.changes or node.cached_only}
+
+        # 1. Store a random part of each file's changes. Metadata reaches the disk in order, so if one of them changes
+        #    a size or a block, all earlier metadata survives too.
+        losses = []
+        file_survives_until: dict[Inode, int] = {}
+        metadata_survives_until = self._committed
+        for inode, node in dirty_files.items():
+            survivors = node.choose_survivors(rng, tear, any_byte=strict or any_byte)
+            losses.append(node.describe_loss(paths.get(inode, f"inode {inode}"), survivors))
+            file_survives_until[inode] = max((change.at for change in survivors), default=0)
+            for layout_change in self._store(inode, node, survivors):
+                metadata_survives_until = max(metadata_survives_until, layout_change.at)
+
+        # 2. Keep a random prefix of the steps. These are metadata too.
+        min_steps = 0 if strict else self._names.steps_until(metadata_survives_until)
+        kept_steps = rng.randint(min_steps, len(self._names.journal))
+        if kept_steps:
+            metadata_survives_until = max(metadata_survives_until, self._names.journal[kept_steps - 1].at)
+        lost_steps = self._names.lose_power(kept_steps)
+
+        # 3. Store the further resizes and holes that survive as metadata, and discard all other changes.
+        for inode in dirty_files:
+            if not strict:
+                self._store_metadata(inode, after=file_survives_until[inode], until=metadata_survives_until)
+            self._revert_to_stored(inode)
+
         outage = Outage(
-            files=losses,
+            files=[loss for loss in losses if loss.lost_bytes or loss.kept_bytes],
             names=[_describe_step(step, paths) for step in lost_steps],
             only_under_posix=[_describe_step(step, paths) for step in lost_steps if step.at <= self._committed],
         )
         self._remount()
         return outage
 
-    def _describe_losses(self, survivors: dict[Inode, list[Change]], paths: dict[Inode, str]) -> Iterator[Loss]:
-        for inode, changes in survivors.items():
-            loss = self._nodes[inode].describe_loss(paths.get(inode, f"inode {inode}"), changes)
-            if loss.lost_bytes or loss.kept_bytes:
-                yield loss
-
-    def _store_survivors(self, survivors: dict[Inode, list[Change]], rng: Random, *, strict: bool) -> list[Step]:
-        """Stores the surviving data and a random prefix of the journal. Returns the lost changes of names."""
-        layout_changes: list[Change] = []
-        for inode, changes in survivors.items():
-            layout_changes += self._store(inode, self._nodes[inode], changes)
-        kept_steps, journal_end = self._choose_journal_prefix(rng, layout_changes, strict=strict)
-        for inode, changes in survivors.items():
-            last_stored = max((change.at for change in changes), default=0)
-            self._replay_journal(inode, after=last_stored, until=journal_end)
-            self._revert_to_stored(inode)
-        return self._names.lose_power(kept_steps)
-
-    def _choose_journal_prefix(self, rng: Random, layout_changes: Sequence[Change], *, strict: bool) -> tuple[int, int]:
-        """Returns how many changes of names survive, and the position up to which all metadata survives.
-
-        Metadata reaches the disk in order, so the prefix includes every surviving change of a size or a block."""
-        journal = self._names.journal
-        if strict:  # POSIX guarantees no such order, so any prefix may survive, and no other metadata has to
-            return rng.randint(0, len(journal)), 0
-        committed = max([self._committed, *(change.at for change in layout_changes)])
-        kept_steps = rng.randint(self._names.steps_until(committed), len(journal))
-        return kept_steps, max([committed, *(step.at for step in journal[:kept_steps])])
-
-    def _replay_journal(self, inode: Inode, *, after: int, until: int) -> None:
-        """Stores a file's resizes and holes between two positions. The journal holds these, but no writes."""
+    def _store_metadata(self, inode: Inode, *, after: int, until: int) -> None:
         node = self._nodes[inode]
-        metadata_changes = [change for change in node.changes if not isinstance(change, Write)]
-        self._store(inode, node, [change for change in metadata_changes if after < change.at <= until])
+        resizes_and_holes = [change for change in node.changes if not isinstance(change, Write)]
+        self._store(inode, node, [change for change in resizes_and_holes if after < change.at <= until])
 
     def _revert_to_stored(self, inode: Inode) -> None:
         node = self._nodes[inode]
@@ -405,7 +415,11 @@ class Volume:
 
     def at_risk(self) -> list[Unsynced]:
         """Describes the files whose whole content a power failure may lose, or else the last unsynced name."""
-        risks = [Unsynced(risk, self.path(inode)) for inode, risk in self._risks.items() if inode in self._names.links]
+        risks = [
+            Unsynced(risk, self.path(inode))
+            for inode, risk in self._content_at_risk.items()
+            if inode in self._names.links
+        ]
         if risks or not self._names.journal:
             return risks
         step = self._names.journal[-1]
@@ -467,10 +481,6 @@ class Volume:
         return [inode for inode, node in self._nodes.items() if inode not in used and not node.opened]
 
 
-def _check_size(size: int) -> None:
-    fail_if(size > MAX_FILE_BYTES, errno.EFBIG)
-
-
 def _describe_step(step: Step, paths: dict[Inode, str]) -> Unsynced:
     """Describes a change of names. `paths` has the paths of their directories."""
     gone = [_full_path(name, paths) for name, inode in step.names if inode is None]
@@ -486,12 +496,3 @@ def _full_path(name: Name, paths: dict[Inode, str]) -> str:
     folder, last = name
     prefix = f"{paths.get(folder, folder)}/" if folder != ROOT else ""
     return prefix + last.decode(errors="replace")
-
-
-def os_error(number: int) -> OSError:
-    return OSError(number, os.strerror(number))
-
-
-def fail_if(fails: bool, number: int) -> None:
-    if fails:
-        raise os_error(number)
