@@ -57,8 +57,8 @@ class EpisodeCandidates:
 
     def _variants_of_one_episode(self, positions: Sequence[int], seconds: float) -> Iterator[FaultSelection]:
         """Yields single faults in place of the episode, the episode with one workload, and the episode as it was."""
-        for outage in range(len(self.recording.suspect_outages())):
-            yield self._repeat(positions, seconds, outage)
+        for substitute in range(len(self.recording.substitute_episodes())):
+            yield self._repeat(positions, seconds, substitute)
         as_recorded = self._repeat(positions, seconds)
         other_workloads = frozenset(setting for setting in self.recording.settings if setting.key == "workload")
         if other_workloads:  # they take requests from the workload that shows the failure
@@ -80,7 +80,7 @@ class EpisodeCandidates:
         seconds = schedule_of(candidate, self.recording).time_limit_s
         if attempt > 0:  # the candidate may have been lucky to fail in so little time
             seconds *= REPEATS
-        return self._repeat(parts, seconds, candidate.outage)
+        return self._repeat(parts, seconds, candidate.substitute)
 
     def shorter(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
         """Yields the candidate with a quarter of its repetitions, but with at least about REPEATS faults."""
@@ -94,9 +94,9 @@ class EpisodeCandidates:
         for doublings in range(1, MAX_DOUBLINGS + 1):
             yield replace(accepted[-1], repeats=accepted[-1].repeats * 2**doublings)
 
-    def _repeat(self, positions: Iterable[int], seconds: float, outage: int | None = None) -> FaultSelection:
+    def _repeat(self, positions: Iterable[int], seconds: float, substitute: int | None = None) -> FaultSelection:
         """Returns the candidate that repeats some episodes, in their recorded order, for about this long."""
-        candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)), outage=outage)
+        candidate = replace(whole_run(self.recording), episodes=tuple(sorted(positions)), substitute=substitute)
         lengths_s = [episode.took_s for episode in episodes_of(candidate, self.recording) if not episode.is_background]
         min_repeats = ceil(REPEATS / len(lengths_s))  # a trial plays at least REPEATS episodes
         return replace(candidate, repeats=max(min_repeats, round(seconds / sum(lengths_s))))

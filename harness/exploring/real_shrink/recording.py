@@ -1,17 +1,20 @@
-"""Reads from a stored run what shrinking needs: its faults and episodes, and which likely caused its failure.
+"""Reads a failing run for the shrinker, and ranks its faults by how likely they are to have caused the failure.
 
-Faults are ranked by whether the failure's cause names them, and then by how close they came to the anomalous
-operations. An episode (episodes.py) ranks as high as its most suspect fault.
+A `Recording` has up to two views of a run's faults, and the shrinker works on one of them:
 
-A schedule's faults have ids such as "f3". In the history, a retry or a trigger's step has a longer id, such as "f3-1",
-which `scripted_id` shortens to "f3" again.
+    faults     each fault that took effect, as the history has it; ranked by `suspects`
+    episodes   the groups of faults in the run's schedule, if they can be repeated; ranked by `suspect_episodes`
+
+A *position* is an index into one of these lists. Ids connect the two views: the fault with the *schedule id* "f3" has
+the *history ids* "f3", "f3.2" for a retry, and "f3-1" for the first step of a trigger.
+
+The ranking comes first below, then the choice of the failure to shrink, and then `read_recording` with its steps.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import cached_property
 from math import ceil, exp
 from statistics import median
 from typing import Final, NamedTuple
@@ -62,9 +65,21 @@ LEADER_WEIGHT: Final = 2.0
 class _Suspicion(NamedTuple):
     """A sort key for faults. The greatest is the likeliest cause of the failure."""
 
-    is_blamed: bool
+    is_in_cause: bool
     weighted_closeness: float
     weighted_duration_s: float
+
+
+class _EpisodeFault(NamedTuple):
+    episode_position: int
+    schedule_id: str
+
+
+def _closeness(fault: RecordedFault, time_s: float) -> float:
+    """Returns 1 for a time during the fault, and less the further it is from the fault."""
+    if time_s < fault.at_s:
+        return exp((time_s - fault.at_s) / PRELUDE_S)
+    return exp(min(0.0, fault.until_s - time_s) / AFTERMATH_S)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,15 +93,8 @@ class Recording:
     operations: Sequence[Invocation] = ()
     """The operations of the run's schedule, if it had any."""
     settings: Sequence[Setting] = ()
-    moments_s: Sequence[float] = ()
-    """When the operations of the failure's anomalies completed, starting with the clearest anomaly."""
-    blamed: frozenset[str] = frozenset()
-    """The ids of the faults that the failure's cause names. They come first when faults are ranked."""
     episodes: Sequence[ScriptedEpisode] = ()
     """The episodes of its schedule, if it is to be shrunk by episodes rather than by faults."""
-    related: Sequence[str] = ()
-    """The ids of the fault that the failure followed, and then of all in its cause's text and list of events.
-    They come first when episodes are ranked."""
     effects: Mapping[str, Effects] = field(default_factory=dict)
     """The effects of each kind of fault in the run."""
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
@@ -94,61 +102,27 @@ class Recording:
     needs_faults: bool = False
     """True if a trial without faults would be wasted."""
 
+    # The evidence for the ranking
+    anomaly_times_s: Sequence[float] = ()
+    """When the operations of the failure's anomalies completed, starting with the clearest anomaly."""
+    ids_in_cause: frozenset[str] = frozenset()
+    """For ranking faults: the history ids that the claims of the failure's cause name."""
+    ids_in_report: Sequence[str] = ()
+    """For ranking episodes: all history ids that the report of the failure names, the likeliest cause first."""
+
     def suspects(self) -> list[int]:
         """Returns the positions of all faults, starting with the most likely cause of the failure."""
         positions = range(len(self.faults))
         return sorted(positions, key=lambda position: self._suspicion(self.faults[position]), reverse=True)
 
     def _suspicion(self, fault: RecordedFault) -> _Suspicion:
-        closeness = sum(_closeness(fault, moment_s) for moment_s in self.moments_s) / max(len(self.moments_s), 1)
+        times_s = self.anomaly_times_s
+        closeness = sum(_closeness(fault, time_s) for time_s in times_s) / max(len(times_s), 1)
         weight = LEADER_WEIGHT if fault.hits_leader else 1.0
-        return _Suspicion(fault.id in self.blamed, weight * closeness, weight * (fault.until_s - fault.at_s))
+        return _Suspicion(fault.id in self.ids_in_cause, weight * closeness, weight * (fault.until_s - fault.at_s))
 
-    def suspect_episodes(self) -> list[int]:
-        """Returns the positions of all episodes, starting with the most likely cause of the failure."""
-        failed_s = max(self.moments_s[:2], default=self.length_s)  # roughly when the clearest anomaly was complete
-        faults = [self.faults[position] for position in self.suspects()]
-        ranked_ids = list(self.related)
-        ranked_ids += [fault.id for fault in faults if fault.at_s <= failed_s]
-        ranked_ids += [fault.id for fault in faults if fault.at_s > failed_s]
-        positions = [self._episode_positions[fault_id] for fault_id in self._ids_in_episodes(ranked_ids)]
-        positions += self._episode_positions.values()  # so that episodes without any effect come last
-        return list(dict.fromkeys(positions))
-
-    @cached_property
-    def _episode_positions(self) -> dict[str, int]:
-        """The position of each fault's episode, by the fault's id, which is its `note`."""
-        return {fault.note: position for position, episode in enumerate(self.episodes) for fault in episode.faults}
-
-    def _ids_in_episodes(self, history_ids: Iterable[str]) -> list[str]:
-        return [fault_id for fault_id in map(scripted_id, history_ids) if fault_id in self._episode_positions]
-
-    def suspect_outages(self) -> list[ScriptedEpisode]:
-        """Returns up to two new episodes of one fault each, which may fail more often than the recorded episodes."""
-        return [episode for episode in (self._likeliest_fault_alone(), self._harsher_crash()) if episode]
-
-    def _likeliest_fault_alone(self) -> ScriptedEpisode | None:
-        fault_ids = self._ids_in_episodes(self.related)
-        if not fault_ids:
-            return None
-        likeliest = fault_ids[0]
-        durations_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
-        episode = self.episodes[self._episode_positions[likeliest]]
-        return outage_alone(episode, likeliest, durations_s.get(likeliest, 0.0), self.effects)
-
-    def _harsher_crash(self) -> ScriptedEpisode | None:
-        """Returns the most suspect crash that has a variant in `harsher_crashes`, in that variant."""
-        fault_ids = self._ids_in_episodes(self.related)
-        for position in self.suspect_episodes():
-            fault_ids += [fault.note for fault in self.episodes[position].faults]
-        for fault_id in fault_ids:
-            episode = self.episodes[self._episode_positions[fault_id]]
-            if crash := crash_as(episode, fault_id, self.harsher_crashes, self.effects):
-                return crash
-        return None
-
-    def with_outages(self, positions: Iterable[int]) -> frozenset[int]:
-        """Returns the positions of these faults, and of the outages that they need.
+    def with_prerequisites(self, positions: Iterable[int]) -> frozenset[int]:
+        """Returns the positions of these faults, and of the other faults that they need.
 
         A trigger that waits for an absent node needs the faults that were active when it was armed."""
         needed = set(positions)
@@ -159,12 +133,45 @@ class Recording:
                 needed.add(position)
         return frozenset(needed)
 
+    def suspect_episodes(self) -> list[int]:
+        """Returns the positions of all episodes. Each ranks as high as its most suspect fault."""
+        failed_s = max(self.anomaly_times_s[:2], default=self.length_s)  # roughly the end of the clearest anomaly
+        ranked_faults = [self.faults[position] for position in self.suspects()]
+        ids_before_failure = [fault.id for fault in ranked_faults if fault.at_s <= failed_s]
+        ids_after_failure = [fault.id for fault in ranked_faults if fault.at_s > failed_s]
+        ranking = self._find_in_episodes([*self.ids_in_report, *ids_before_failure, *ids_after_failure])
+        ranking += self._faults_of_episodes(range(len(self.episodes)))  # adds the faults that never took effect
+        return list(dict.fromkeys(fault.episode_position for fault in ranking))
 
-def _closeness(fault: RecordedFault, moment_s: float) -> float:
-    """Returns 1 for a moment during the fault, and less the further it is from the fault."""
-    if moment_s < fault.at_s:
-        return exp((moment_s - fault.at_s) / PRELUDE_S)
-    return exp(min(0.0, fault.until_s - moment_s) / AFTERMATH_S)
+    def substitute_episodes(self) -> list[ScriptedEpisode]:
+        """Returns up to two new episodes of one fault each, which may fail more often than the recorded episodes."""
+        substitutes = []
+        reported = self._find_in_episodes(self.ids_in_report)
+
+        # The first reported fault without the rest of its episode, if that fault takes a node away.
+        if reported:
+            position, schedule_id = reported[0]
+            durations_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
+            lasted_s = durations_s.get(schedule_id, 0.0)
+            if alone := outage_alone(self.episodes[position], schedule_id, lasted_s, self.effects):
+                substitutes.append(alone)
+
+        # The most suspect crash that has a harsher variant, in that variant.
+        for position, schedule_id in (*reported, *self._faults_of_episodes(self.suspect_episodes())):
+            if crash := crash_as(self.episodes[position], schedule_id, self.harsher_crashes, self.effects):
+                substitutes.append(crash)
+                break
+        return substitutes
+
+    def _find_in_episodes(self, history_ids: Iterable[str]) -> list[_EpisodeFault]:
+        """For example, "f3.2" gives (1, "f3") if `episodes[1]` has the fault f3, and nothing if no episode has it."""
+        faults = {fault.schedule_id: fault for fault in self._faults_of_episodes(range(len(self.episodes)))}
+        return [faults[schedule_id] for schedule_id in map(scripted_id, history_ids) if schedule_id in faults]
+
+    def _faults_of_episodes(self, positions: Iterable[int]) -> Iterator[_EpisodeFault]:
+        for position in positions:
+            for fault in self.episodes[position].faults:
+                yield _EpisodeFault(position, schedule_id=fault.note)
 
 
 def main_failure(folder: RunFolder) -> Failure:
@@ -190,23 +197,23 @@ def is_same_failure(symptom: Failure, target: Failure) -> bool:
     return bool(target.workload) and symptom.workload == target.workload
 
 
-def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: Sequence[int] = ()) -> Recording:
+def read_recording(folder: RunFolder, replay: Plan, target: Failure, anomaly_indexes: Sequence[int] = ()) -> Recording:
     """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected.
 
-    `positions` selects the anomalies to explain, by their places in the verdict. The default is all like `target`."""
+    `anomaly_indexes` selects the verdict's anomalies to explain. The default is all like `target`."""
     run = folder.run()
     history = folder.history()
-    anomalies, cause = _read_failure(folder, target, positions)
+    anomalies, cause = _read_failure(folder, target, anomaly_indexes)
     begins_ns, ends_ns = fault_period(run, history, parse_options(run))
     times_ns = [time_ns for time_ns in _times_of(anomalies, history) if begins_ns <= time_ns <= ends_ns]
-    blamed = _blamed_faults(cause.claims, history) if cause else frozenset()
+    ids_in_cause = _ids_in_cause(cause.claims, history) if cause else frozenset()
 
     faults, loads = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
     points = read_crash_points(folder.path)
     operations = replay.script.operations if replay.script else ()
     return Recording(
         faults=[
-            replace(fault, pinned_steps=pinned_steps(fault.id, fault.steps, blamed, history, points))
+            replace(fault, pinned_steps=pinned_steps(fault.id, fault.steps, ids_in_cause, history, points))
             for fault in faults
         ],
         # A schedule with conditions has a generous time limit, and ends before it.
@@ -216,28 +223,45 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, positions: 
         operations=operations,
         # Scripted operations belong to particular workloads and clients, so those settings must stay.
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.workload),
-        moments_s=[(time_ns - begins_ns) / NS for time_ns in times_ns],
-        blamed=blamed,
+        anomaly_times_s=[(time_ns - begins_ns) / NS for time_ns in times_ns],
+        ids_in_cause=ids_in_cause,
         effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
-        related=_related_faults(anomalies, cause),
+        ids_in_report=_ids_in_report(anomalies, cause),
     )
 
 
 def _read_failure(
-    folder: RunFolder, target: Failure, positions: Sequence[int]
+    folder: RunFolder, target: Failure, anomaly_indexes: Sequence[int]
 ) -> tuple[list[StoredAnomaly], Cause | None]:
     """Returns a failure's anomalies and their first cause. Later causes may be about another, similar symptom."""
     verdict = decode_verdict(folder.verdict())
-    if not positions:
+    if not anomaly_indexes:
         symptoms = signatures(folder.run(), verdict)
-        positions = [position for position, symptom in symptoms.items() if is_same_failure(symptom, target)]
-    causes = (cause for cause in verdict.causes if set(cause.anomalies).intersection(positions))
-    return [verdict.anomalies[position] for position in positions], next(causes, None)
+        anomaly_indexes = [index for index, symptom in symptoms.items() if is_same_failure(symptom, target)]
+    causes = (cause for cause in verdict.causes if set(cause.anomalies).intersection(anomaly_indexes))
+    return [verdict.anomalies[index] for index in anomaly_indexes], next(causes, None)
 
 
-def _related_faults(anomalies: Sequence[StoredAnomaly], cause: Cause | None) -> list[str]:
-    """Returns the likeliest fault of the first anomaly, and then the faults that the cause mentions."""
+def _times_of(anomalies: Sequence[StoredAnomaly], history: History) -> Iterator[int]:
+    """Yields when the operations of the anomalies completed, or when a server failed."""
+    completed = {op.invoked: (op.completion or op.invoke).time for op in history.operations}
+    for anomaly in anomalies:
+        yield from (completed[index] for index in anomaly.operations if index in completed)
+        if (time_ns := whole(anomaly.details.get("time"))) is not None:
+            yield time_ns
+
+
+def _ids_in_cause(claims: Sequence[Claim], history: History) -> frozenset[str]:
+    """Returns the ids of the faults that a cause names, and of their triggers: a schedule has only the trigger."""
+    named_ids = frozenset(claim.fault for claim in claims if claim.fault)
+    values = [event.value for event in history.nemesis if event.fault in named_ids]
+    trigger_ids = {value[TRIGGERED_BY] for value in values if isinstance(value, dict) and TRIGGERED_BY in value}
+    return named_ids | trigger_ids
+
+
+def _ids_in_report(anomalies: Sequence[StoredAnomaly], cause: Cause | None) -> list[str]:
+    """Returns the fault that the first anomaly followed, and then those in the cause's claims and list of events."""
     faults = []
     if anomalies and anomalies[0].details.get(SUSPECT):
         faults.append(plain(anomalies[0].details[SUSPECT], 40))
@@ -261,17 +285,6 @@ def _played_episodes(script: Script, history: History, ends_ns: int) -> list[Scr
     return played
 
 
-def _durations_s(episodes: Sequence[ScriptedEpisode], history: History, ends_ns: int) -> Iterator[float]:
-    """Yields the time from the start of each episode to the start of the next."""
-    requested_ns: dict[str | None, int] = {}  # the time of each fault's first event
-    for event in history.nemesis:
-        requested_ns.setdefault(event.fault, event.time)
-    starts_ns = [requested_ns.get(episode.faults[0].note, ends_ns) for episode in episodes]
-    for start_ns in starts_ns:
-        next_ns = min((time_ns for time_ns in starts_ns if time_ns > start_ns), default=ends_ns)
-        yield (next_ns - start_ns) / NS
-
-
 def _can_repeat(episodes: Sequence[ScriptedEpisode], script: Script, history: History) -> bool:
     """Returns whether a schedule consists of episodes that can be played in any number and order."""
     if script.operations or not script.has_conditions:
@@ -283,17 +296,12 @@ def _can_repeat(episodes: Sequence[ScriptedEpisode], script: Script, history: Hi
     return len(episodes) >= MIN_EPISODES or any(fault.episode for fault in script.faults)
 
 
-def _blamed_faults(claims: Sequence[Claim], history: History) -> frozenset[str]:
-    """Returns the ids of the faults that a cause names, and of their triggers: a schedule has only the trigger."""
-    blamed = frozenset(claim.fault for claim in claims if claim.fault)
-    actions = (event.value for event in history.nemesis if event.fault in blamed and isinstance(event.value, dict))
-    return blamed | {value[TRIGGERED_BY] for value in actions if TRIGGERED_BY in value}
-
-
-def _times_of(anomalies: Sequence[StoredAnomaly], history: History) -> Iterator[int]:
-    """Yields when the operations of the anomalies completed, or when a server failed."""
-    completed = {op.invoked: (op.completion or op.invoke).time for op in history.operations}
-    for anomaly in anomalies:
-        yield from (completed[index] for index in anomaly.operations if index in completed)
-        if (time_ns := whole(anomaly.details.get("time"))) is not None:
-            yield time_ns
+def _durations_s(episodes: Sequence[ScriptedEpisode], history: History, ends_ns: int) -> Iterator[float]:
+    """Yields the time from the start of each episode to the start of the next."""
+    requested_ns: dict[str | None, int] = {}  # the time of each fault's first event
+    for event in history.nemesis:
+        requested_ns.setdefault(event.fault, event.time)
+    starts_ns = [requested_ns.get(episode.faults[0].note, ends_ns) for episode in episodes]
+    for start_ns in starts_ns:
+        next_ns = min((time_ns for time_ns in starts_ns if time_ns > start_ns), default=ends_ns)
+        yield (next_ns - start_ns) / NS

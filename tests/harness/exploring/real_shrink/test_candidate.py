@@ -4,17 +4,11 @@ from dataclasses import replace
 
 import pytest
 
-from raftstorm.harness.exploring.real_shrink.candidate import (
-    FaultSelection,
-    Schedule,
-    TimelineCandidates,
-    repeated,
-    schedule_of,
-    with_ample_time,
-)
+from raftstorm.harness.exploring.real_shrink.candidate import FaultSelection, Schedule, schedule_of
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
 from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates, repeated, with_ample_time
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, ScriptedFault
@@ -107,7 +101,7 @@ def test_the_whole_run_is_followed_by_the_likeliest_faults():
 
 
 def test_a_fault_that_repeats_a_likelier_one_is_not_guessed_again():
-    recording = Recording(faults=[recorded("a", 2, 3), recorded("a", 30, 35)], length_s=60, moments_s=[31])
+    recording = Recording(faults=[recorded("a", 2, 3), recorded("a", 30, 35)], length_s=60, anomaly_times_s=[31])
     assert FIRST not in [each.faults for each in guesses(recording)]
 
 

@@ -21,7 +21,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
-from raftstorm.harness.exploring.real_shrink import candidate
+from raftstorm.harness.exploring.real_shrink import timeline_search
 from raftstorm.harness.exploring.real_shrink.recorded_faults import _with_tiers
 from raftstorm.harness.exploring.real_shrink.recording import is_same_failure
 from raftstorm.harness.nightly.config import read_config
@@ -203,7 +203,7 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
 
 @pytest.mark.heavy
 def test_nothing_is_stored_unless_the_failure_recurs(cluster, capsys, monkeypatch):
-    monkeypatch.setattr(candidate, "GUESS_ROUNDS", 1)
+    monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
     assert command(*SHRINK, "--param=bug=false") == 2
     assert re.search("was not shrunk: .*whole schedule", capsys.readouterr().err)
     assert command(*SHRINK, "--minutes=0.001") == 2

@@ -50,7 +50,7 @@ def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, 
         counts = Counter(each.kind for each in schedule.script.faults if each.end_when == FAILED_OVER)
         return 1 - (1 - chance) ** min(counts[kind] for kind in needed)
 
-    recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related=["f11-1"])
+    recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), ids_in_report=["f11-1"])
     shrunk = Cluster(behavior, recording, seed=seed).shrinker.shrink()
     assert shrunk.schedule.script.kinds == tuple(needed)
     assert (shrunk.rate.runs, shrunk.rate.failed >= 4) == (5, True)
@@ -106,7 +106,7 @@ def test_a_change_of_the_load_moves_with_its_episode():
     assert [each.loads for each in split_episodes(unlabelled)] == [(), ()]
 
 
-RECORDING = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related=["f3"])
+RECORDING = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), ids_in_report=["f3"])
 
 
 def shrink(behavior, recording=RECORDING, **options):
@@ -147,7 +147,7 @@ def test_of_several_episodes_of_a_kind_one_remains():
 def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
     setting = Setting("rate", "--rate 9")
     episodes = split_episodes(Script((fault("clock", -1, 60), *DENSE.faults)))
-    recording = replace(RECORDING, episodes=episodes, related=["f1", "f4"], settings=[setting])
+    recording = replace(RECORDING, episodes=episodes, ids_in_report=["f1", "f4"], settings=[setting])
     shrunk, trials = shrink(
         lambda counts, schedule: counts["c"] and (not is_needed or (counts["clock"] and not schedule.removed)),
         recording,
@@ -188,7 +188,7 @@ LAG = (
 def lagging(*related, **more):
     effects = {"kill": {Effect.STOPS_PROCESS}, "partition": {Effect.CUTS_LINKS}, "clock": {Effect.SKEWS_CLOCK}}
     episodes = split_episodes(Script(LAG))
-    return Recording(faults=(), length_s=7, episodes=episodes, related=related, effects=effects, **more)
+    return Recording(faults=(), length_s=7, episodes=episodes, ids_in_report=related, effects=effects, **more)
 
 
 @pytest.mark.parametrize(
@@ -201,7 +201,7 @@ def lagging(*related, **more):
     ],
 )
 def test_the_likeliest_outage_is_tried_alone_and_a_crash_on_all_nodes_if_that_is_allowed(related, may_hit_all, kinds):
-    outages = lagging(related, harsher_crashes=dict.fromkeys(may_hit_all, "all")).suspect_outages()
+    outages = lagging(related, harsher_crashes=dict.fromkeys(may_hit_all, "all")).substitute_episodes()
     assert [(each.kind, [fault.begin_when for fault in each.faults]) for each in outages] == [
         (kind, [READY]) for kind in kinds
     ]
@@ -254,6 +254,6 @@ def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_tim
                 cluster.progress.budget_s = 0
         return bool(schedule.script.faults) and len(short) < 3
 
-    cluster = Cluster(behavior, replace(RECORDING, related=["f11-1"]))
+    cluster = Cluster(behavior, replace(RECORDING, ids_in_report=["f11-1"]))
     shrunk = cluster.shrinker.shrink()
     assert (len(short), shrunk.schedule.recipe) == (3, "c leader, 25 times")

@@ -56,7 +56,7 @@ def test_whether_a_fault_hits_the_leader(exact, hits_leader):
 @pytest.mark.parametrize(("node", "kept"), [("absent", {1, 4}), ("any", {4})])
 def test_a_trigger_on_an_absent_node_needs_the_outage_that_was_active_when_it_began(node, kept):
     faults = [fault(0, 4), fault(4, 9), fault(6, 7), fault(4, 9, steps=[{}]), fault(5, 8, steps=[{"node": node}])]
-    assert Recording(faults=faults, length_s=10).with_outages([4]) == kept
+    assert Recording(faults=faults, length_s=10).with_prerequisites([4]) == kept
 
 
 def labelled(count, **fields):
@@ -69,10 +69,10 @@ def labelled(count, **fields):
 @pytest.mark.parametrize(
     ("fields", "order"),
     [
-        ({"moments_s": [10.5]}, [1, 0, 2, 3]),
-        ({"moments_s": [19.9]}, [1, 0, 2, 3]),
-        ({"moments_s": [20.5]}, [2, 1, 0, 3]),
-        ({"moments_s": [20.5], "related": ["f9", "f1-2", "f4.2"]}, [0, 3, 2, 1]),
+        ({"anomaly_times_s": [10.5]}, [1, 0, 2, 3]),
+        ({"anomaly_times_s": [19.9]}, [1, 0, 2, 3]),
+        ({"anomaly_times_s": [20.5]}, [2, 1, 0, 3]),
+        ({"anomaly_times_s": [20.5], "ids_in_report": ["f9", "f1-2", "f4.2"]}, [0, 3, 2, 1]),
     ],
 )
 def test_the_cited_episodes_are_suspected_first_and_those_after_the_failure_last(fields, order):
@@ -117,7 +117,7 @@ def test_a_blamed_action_stands_for_its_trigger():
     actions = [nemesis(1, f"{trigger}-1", {TRIGGERED_BY: trigger}) for trigger in ("f1", "f3")]
     events = [*actions, nemesis(2, "f2", {}), nemesis(2, "f2")]
     claims = [Claim(text="", fault="f1-1"), Claim(text="", fault="f2"), Claim(text="no fault")]
-    assert recording._blamed_faults(claims, SimpleNamespace(nemesis=events)) == {"f1-1", "f1", "f2"}
+    assert recording._ids_in_cause(claims, SimpleNamespace(nemesis=events)) == {"f1-1", "f1", "f2"}
 
 
 def test_the_roles_under_the_last_leader_hold_while_there_is_none():

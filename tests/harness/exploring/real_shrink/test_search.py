@@ -17,12 +17,13 @@ from raftstorm.client import parameter
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.bugs import DELETED_VALUE
 from raftstorm.harness.exploring.real_search.worker import RealTrial
-from raftstorm.harness.exploring.real_shrink.candidate import FaultSelection, Schedule, TimelineCandidates, schedule_of
+from raftstorm.harness.exploring.real_shrink.candidate import FaultSelection, Schedule, schedule_of
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without, settings_of
+from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.commands import Load
@@ -46,7 +47,7 @@ RUN = Recording(
     faults=[recorded(kind, 2 + 4.5 * number, 5 + 4.5 * number) for number, kind in enumerate("abcdefghijkl")],
     length_s=60,
     final_restart=True,
-    moments_s=[35, 35.5],
+    anomaly_times_s=[35, 35.5],
 )
 
 
@@ -230,9 +231,9 @@ def test_a_failure_that_never_recurs_has_no_result():
     ("changes", "first"),
     [
         ({}, ("h",)),
-        ({"moments_s": [10.2]}, ("b",)),
-        ({"moments_s": [10.9]}, ("c",)),
-        ({"blamed": frozenset("d")}, ("d",)),
+        ({"anomaly_times_s": [10.2]}, ("b",)),
+        ({"anomaly_times_s": [10.9]}, ("c",)),
+        ({"ids_in_cause": frozenset("d")}, ("d",)),
         ({"faults": [recorded("a", 30, 40), recorded("b", 33, 34.5, "leader")]}, ("b",)),
         ({"faults": []}, ()),
     ],
@@ -276,7 +277,7 @@ def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed
     step = {"on": "disk sync", "node": "absent", "do": "power", "for": 0.05}
     written = ScriptedFault(35, 39, "trigger", exact={"steps": [step]}, note="f9")
     trigger = RecordedFault(written, written, written, pinned_steps=[step | {"points": ["sync db"]}])
-    recording = replace(RUN, faults=[*RUN.faults, trigger], blamed=frozenset({"f9"}))
+    recording = replace(RUN, faults=[*RUN.faults, trigger], ids_in_cause=frozenset({"f9"}))
     cluster = Cluster(lambda schedule: any("points" in str(each.exact) for each in schedule.script.faults), recording)
     shrunk = cluster.shrinker.shrink()
     assert [fault.kind for fault in shrunk.schedule.script.faults] == ["h", "trigger"]
