@@ -1,10 +1,15 @@
-"""Groups the failures of a search into bugs, and chooses the failure to reduce next.
+"""Groups the failures of a search into bugs (`list_bugs`), and chooses which to reduce (`waiting_for_reduction`).
 
-A failure's *symptom* is what went wrong, such as a lost write. The *class of its trigger* is the sort of fault that it
-came after: none, a network or process fault, a power failure or a disk fault. The two together are its *key*. To
-*reduce* a failure is to find a short schedule that reproduces it (real_search/reduction.py). There are three rules:
+    Outcome      the result of one run                       run 7 is invalid
+    Failure      one symptom: what went wrong                a lost write
+    Occurrence   a failure in one run, and what it followed  run 7 lost a write after the leader's power was cut
+    Key          a symptom, and the *class* of its trigger   a lost write, a power failure
+    Reduction    an attempt to find a short schedule         "power off the leader, 5 times" loses a write too
+    Bug          one or more keys, with their occurrences and reductions
 
-1. Failures with the same key are one bug.
+The classes are: no fault, a network or process fault, a power failure, and a disk fault. There are three rules:
+
+1. Occurrences with the same key are one bug.
 2. If the schedule for key A also produces key B, of the same class, in at least half of its runs, A and B are one bug.
    `ShortSchedule.produced` makes an exception for a schedule that seems to set off two bugs.
 3. Nothing else merges.
@@ -15,6 +20,7 @@ list. If a run had several kinds of fault, the class may be unknown. Only a redu
 
 from __future__ import annotations
 
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final, NamedTuple
@@ -40,29 +46,6 @@ class Key(NamedTuple):
     """The class of the trigger. It is empty in the simulator."""
 
 
-class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
-    """One attempt to reduce a failure, as stored in the search's journal of reductions."""
-
-    source: int
-    """The number of the run that showed the failure, or CARRIED_OVER."""
-    failure: Failure
-    trials: int = 0
-    schedule: ShortSchedule | None = None
-    """None if the failure did not recur."""
-    run: str = ""
-    """A failing run of the schedule, relative to the search's directory."""
-
-    @property
-    def keys(self) -> set[Key]:
-        """The keys of the failures that its schedule produces."""
-        if self.schedule is None:
-            return set()
-        return {Key(symptom, self.schedule.trigger) for symptom in self.schedule.produced}
-
-    def was_for(self, occurrence: Occurrence) -> bool:
-        return self.source == occurrence.outcome.number and self.failure.symptom == occurrence.failure.symptom
-
-
 class EpisodeOfRun(NamedTuple):
     run: int
     episode: int | None
@@ -75,7 +58,7 @@ class Occurrence(NamedTuple):
     group: FailureGroup
     """The failure as the run reports it, with all its symptoms."""
     finding: Finding
-    """The journal's record of the group's primary symptom."""
+    """What the search has recorded about the group's primary symptom, such as the episode that it followed."""
     after: tuple[str, ...]
     """The circumstances, such as "failover" and "partition" (results/analysis/triggers.py)."""
 
@@ -112,6 +95,29 @@ def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> It
             finding = next(finding for finding in findings if finding.failure == group.primary)
             for after in finding.after or [()]:  # a simulated failure has no circumstances
                 yield Occurrence(outcome, group, finding, after)
+
+
+class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
+    """One attempt to reduce a failure, as stored in the search's journal of reductions."""
+
+    source: int
+    """The number of the run that showed the failure, or CARRIED_OVER."""
+    failure: Failure
+    trials: int = 0
+    schedule: ShortSchedule | None = None
+    """None if the failure did not recur."""
+    run: str = ""
+    """A failing run of the schedule, relative to the search's directory."""
+
+    @property
+    def keys(self) -> set[Key]:
+        """The keys of the failures that its schedule produces."""
+        if self.schedule is None:
+            return set()
+        return {Key(symptom, self.schedule.trigger) for symptom in self.schedule.produced}
+
+    def was_for(self, occurrence: Occurrence) -> bool:
+        return self.source == occurrence.outcome.number and self.failure.symptom == occurrence.failure.symptom
 
 
 @dataclass
@@ -174,13 +180,6 @@ def _reduced_bugs(reductions: Sequence[Reduction]) -> list[Bug]:
     return bugs
 
 
-def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
-    """Returns a sort key that puts the bugs with a schedule before the others, and then the worst first."""
-    # A bug is exotic, and so less severe, if it needs a fault that seldom happens in production.
-    is_exotic = bool(schedule and (schedule.needs_strict_power or schedule.needs_silent_drop))
-    return schedule is None, severity(failure, failure.trigger, is_exotic=is_exotic)
-
-
 def _reliability(reduction: Reduction) -> tuple[float, int]:
     """Returns the failure rate of a reduction's schedule, and the number of runs that measured it."""
     schedule = reduction.schedule
@@ -197,6 +196,13 @@ def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) ->
         if reduction.source == occurrence.outcome.number:
             keys |= {key for key in reduction.keys if key.symptom == occurrence.key.symptom}
     return keys.pop() if len(keys) == 1 else occurrence.key
+
+
+def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
+    """Returns a sort key that puts the bugs with a schedule before the others, and then the worst first."""
+    # A bug is exotic, and so less severe, if it needs a fault that seldom happens in production.
+    is_exotic = bool(schedule and (schedule.needs_strict_power or schedule.needs_silent_drop))
+    return schedule is None, severity(failure, failure.trigger, is_exotic=is_exotic)
 
 
 def was_tried(failure: Failure, reductions: Sequence[Reduction]) -> bool:
@@ -217,25 +223,25 @@ class _Urgency(NamedTuple):
 
 
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
-    """Returns the failures that may still get a schedule, in the order in which to reduce them."""
-    attempts = [
-        occurrence
-        for occurrence in occurrences_in(outcomes)
-        if any(reduction.was_for(occurrence) for reduction in reductions)
-    ]
+    """Returns the occurrences of the bugs without a schedule, in the order in which to reduce them.
+
+    An episode of a run is reduced only once, and at most MAX_ATTEMPTS episodes are reduced for one key."""
+    reduced_episodes: set[EpisodeOfRun] = set()
+    reduced_episodes_by_key: dict[Key, set[EpisodeOfRun]] = defaultdict(set)
+    for occurrence in occurrences_in(outcomes):
+        if any(reduction.was_for(occurrence) for reduction in reductions):
+            reduced_episodes.add(occurrence.origin)
+            reduced_episodes_by_key[occurrence.key].add(occurrence.origin)
+
     waiting = []
     for bug in list_bugs(outcomes, reductions):
-        if bug.schedule is None:
-            waiting += [occurrence for occurrence in bug.occurrences if _deserves_attempt(occurrence, attempts)]
+        if bug.schedule is not None:
+            continue
+        for occurrence in bug.occurrences:
+            has_attempts_left = len(reduced_episodes_by_key[occurrence.key]) < MAX_ATTEMPTS
+            if has_attempts_left and occurrence.origin not in reduced_episodes:
+                waiting.append(occurrence)
     return sorted(waiting, key=lambda occurrence: _urgency(occurrence, reductions))
-
-
-def _deserves_attempt(occurrence: Occurrence, attempts: Sequence[Occurrence]) -> bool:
-    """An episode of a run is reduced only once, and at most MAX_ATTEMPTS episodes are reduced for one key."""
-    if any(attempt.origin == occurrence.origin for attempt in attempts):
-        return False
-    key = occurrence.key
-    return len({attempt.origin for attempt in attempts if attempt.key == key}) < MAX_ATTEMPTS
 
 
 def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> _Urgency:

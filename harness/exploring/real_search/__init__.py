@@ -11,7 +11,8 @@ schedule.py     compiles episodes to a schedule that waits for the cluster
 avoidance.py    what to leave out, because it leads to a known failure
 reduction.py    finds a short schedule for each failure, with the shrinker; short_schedule.py describes the result
 space.py        what a search may vary: workloads, faults and server settings
-strategy.py     plans each run, and alternates between runs and reductions
+strategy.py     alternates between runs and reductions
+run_plan.py     plans each run
 run_options.py  chooses a run's load, server settings and workloads
 timing.py       derives timeouts from measurements
 log_events.py   turns the servers' log lines into events

@@ -1,14 +1,18 @@
-"""Generates episodes such as "kill the leader when a replica is about to sync wal as it catches up", from three parts:
+"""Generates episodes such as "kill the leader when a replica is about to sync wal as it catches up", from four parts:
 
-    state    what the episode puts the cluster through, and which node it watches (states.py)
-    moment   when the watched node reaches a crash point, logs a line or changes its role (items.py)
-    strike   an action, and its *victim*: the watched node, the leader, the others, or all
+    state    what the cluster is put through, and which node is watched    a replica, as it catches up
+    moment   a crash point, log line or change of role on that node        about to sync wal
+    action   one of ACTIONS                                                kill
+    victim   the watched node, the leader, the others, or all              the leader
 
-A `TriggeredStrike` has all three parts. An `ImmediateStrike` waits for no moment. Each becomes a list of steps: faults,
-their healing, conditions to wait for, and seconds to sleep. A state supplies the steps `before` and `after` the strike.
+An episode is a list of steps: faults, their healing, conditions to wait for, and seconds to sleep. In the example:
 
-Every episode belongs to a *family*, and the families share a search's time equally (planner.py). Simple strikes are
-spread over many families, and so get most of the time. Unlikely combinations share a few, the COINCIDENCES.
+1. the state's steps `before`: take a replica away, and let it miss writes (a state calls such a node ABSENT);
+2. arm a trigger, which will perform the action at the moment;
+3. the state's steps `after`: bring the replica back;
+4. wait until the trigger has fired, and heal it.
+
+That is a `TriggeredStrike`. An `ImmediateStrike` waits for no moment. `compositions`, at the end, lists both.
 """
 
 from __future__ import annotations
@@ -98,7 +102,8 @@ ANY_WRITE: Final = Moment(f"{POINT}write *", CrashPoint("write", "*"), frozenset
 """The moment at which a node stores a request. Whatever its files are called, most writes to them do that."""
 ROLE_CHANGES: Final = {"elected": "is elected", "step-down": "steps down"}
 
-# The families of unlikely combinations.
+# Every episode belongs to a *family*, and the families share a search's time equally. Simple strikes are spread over
+# many families, and so get most of the time. Unlikely combinations share these few.
 AT_ONCE: Final = "coincidence of two faults"
 AT_CRASH_POINT: Final = "coincidence at a crash point"
 AT_LOG_EVENT: Final = "coincidence at a log event"
@@ -111,6 +116,32 @@ COINCIDENCES: Final = (AT_ONCE, AT_CRASH_POINT, AT_LOG_EVENT, AT_ROLE_CHANGE, FA
 def _action(name: str) -> Action:
     """Returns an action of the table, or else one for a fault that the tested system defines."""
     return ACTIONS.get(name) or Action(f"inject {name} in")
+
+
+def _with_load(steps: Steps, context: RunContext, *, needs_requests: bool) -> Steps:
+    """Returns the steps of a strike with a change of load around them, if the run's background calls for one."""
+    background = context.background
+    if background.is_idle:
+        quiet_rate = TRICKLE_RATE if needs_requests else 0
+        return [Load(quiet_rate), SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
+    is_light_load = TRICKLE_RATE < background.rate < background.full_rate
+    if needs_requests and is_light_load:  # a moment such as a snapshot would seldom come in time
+        return [Load(background.full_rate), *steps, Load(background.rate)]
+    return steps
+
+
+def _describe(moment: Moment, *, with_unsynced: bool = True) -> str:
+    """Returns the words that follow "when a node" in a name, such as "is elected"."""
+    if moment is ANY_WRITE:
+        return "stores a request"
+    if moment.event in ROLE_CHANGES:
+        return ROLE_CHANGES[moment.event]
+    if moment.point is None:
+        return f'logs "{moment.event.removeprefix(LOG)}"'
+    text = f"is about to {moment.point.call} {moment.point.path}"
+    if with_unsynced:
+        text += "".join(f" (unsynced: {change})" for change in moment.point.unsynced)
+    return text
 
 
 class ImmediateStrike(NamedTuple):
@@ -164,18 +195,6 @@ class ImmediateStrike(NamedTuple):
         return Fault(kind, variant)
 
 
-def _with_load(steps: Steps, context: RunContext, *, needs_requests: bool) -> Steps:
-    """Returns the steps of a strike with a change of load around them, if the run's background calls for one."""
-    background = context.background
-    if background.is_idle:
-        quiet_rate = TRICKLE_RATE if needs_requests else 0
-        return [Load(quiet_rate), SETTLE_S, *steps, SETTLE_S, Load(background.rate), SETTLE_S]
-    is_light_load = TRICKLE_RATE < background.rate < background.full_rate
-    if needs_requests and is_light_load:  # a moment such as a snapshot would seldom come in time
-        return [Load(background.full_rate), *steps, Load(background.rate)]
-    return steps
-
-
 class TriggeredStrike(NamedTuple):
     state: State
     moment: Moment
@@ -188,9 +207,14 @@ class TriggeredStrike(NamedTuple):
         return self.state.name, self.moment.event, self.action, self.victim
 
     @property
-    def _is_simple(self) -> bool:
-        """True if the watched node itself is struck, in one of the usual states."""
-        return self.victim == WATCHED and self.state.phase is not None
+    def name(self) -> str:
+        """Words such as "kill a node when it is elected during an election"."""
+        verb = _action(self.action).verb
+        event = f"{_describe(self.moment)} {self.state.clause}".strip()
+        if self.victim == WATCHED:
+            return f"{verb} {self.state.subject} when it {event}"
+        victims = {LEADER: "the leader", OTHERS: "the other nodes", ALL: self.all_nodes}
+        return f"{verb} {victims[self.victim]} when {self.state.subject} {event}"
 
     @property
     def _is_between_service_calls(self) -> bool:
@@ -200,26 +224,30 @@ class TriggeredStrike(NamedTuple):
 
     @property
     def family(self) -> str:
-        if self.moment is ANY_WRITE:
+        """The first case that applies decides."""
+        state, moment = self.state, self.moment
+        is_simple = self.victim == WATCHED and state.phase is not None  # only the usual states have a phase
+        if moment is ANY_WRITE:
             return FAILOVER_IN_REQUEST if self.victim == LEADER else ERROR_IN_REQUEST
-        if self.moment.event in ROLE_CHANGES:
+        if moment.event in ROLE_CHANGES:
             return AT_ROLE_CHANGE
-        if self._is_between_service_calls:
-            return f"crash between the calls of {self.state.role}"
-        if self.moment.point is None:
-            return "log event" if self._is_simple else AT_LOG_EVENT
-        return self._crash_point_family()
 
-    def _crash_point_family(self) -> str:
-        if not self._is_simple:
+        # At a log line
+        if self._is_between_service_calls:
+            return f"crash between the calls of {state.role}"
+        if moment.point is None:
+            return "log event" if is_simple else AT_LOG_EVENT
+
+        # At a crash point
+        if not is_simple:
             return AT_CRASH_POINT
-        if self.action in CALL_ACTIONS:
+        if self.action in CALL_ACTIONS:  # the disk call fails or stalls
             # If a healthy cluster makes this call too, failing it just as a node returns is a coincidence.
-            is_coincidence = STEADY in self.moment.situations and self.state.watched == ABSENT
+            is_coincidence = STEADY in moment.situations and state.watched == ABSENT
             return AT_CRASH_POINT if is_coincidence else "disk error at a crash point"
-        if self.moment.has_data_at_risk:
+        if moment.has_data_at_risk:
             return "power failure with unsynced data"
-        return f"crash point {self.state.phase}"
+        return f"crash point {state.phase}"  # such as "crash point during start-up"
 
     @property
     def priority(self) -> tuple[int, ...]:
@@ -232,16 +260,6 @@ class TriggeredStrike(NamedTuple):
             return (frequent_first,)
         return self.moment.crash_order
 
-    @property
-    def name(self) -> str:
-        """Words such as "kill a node when it is elected during an election"."""
-        verb = _action(self.action).verb
-        event = f"{_describe(self.moment)} {self.state.clause}".strip()
-        if self.victim == WATCHED:
-            return f"{verb} {self.state.subject} when it {event}"
-        victims = {LEADER: "the leader", OTHERS: "the other nodes", ALL: self.all_nodes}
-        return f"{verb} {victims[self.victim]} when {self.state.subject} {event}"
-
     def episode(self, context: RunContext) -> Episode:
         this_strike = f"{self.action} when a node {_describe(self.moment)}"
         any_strike = f"any strike when a node {_describe(self.moment, with_unsynced=False)}"
@@ -249,8 +267,9 @@ class TriggeredStrike(NamedTuple):
         return Episode(self.family, self.name, steps, self.choices, strike_labels=(this_strike, any_strike))
 
     def _steps(self, context: RunContext) -> list[Step]:
+        """Strikes once, or several times where the effect is a matter of chance."""
         if self.moment is ANY_WRITE:
-            return self._strike_under_low_load(context)
+            return self._strike_requests(context)
         once = self._strike_once(context)
         if self.moment.replaces_a_file:
             return once * REPLACEMENT_STRIKES
@@ -259,45 +278,48 @@ class TriggeredStrike(NamedTuple):
             return with_recovery * (REQUEST_STRIKES - 1) + once
         return once
 
-    def _strike_under_low_load(self, context: RunContext) -> list[Step]:
+    def _strike_requests(self, context: RunContext) -> list[Step]:
         """Strikes several requests under a very low load, so that no other request or compaction hides the damage."""
         usual_rate = context.background.rate
-        if usual_rate <= TRICKLE_RATE:
-            return self._strike_repeatedly(context)
-        trickle = context.background._replace(max_rate=TRICKLE_RATE, is_idle=False)
-        return [Load(TRICKLE_RATE), *self._strike_repeatedly(context.with_background(trickle)), Load(usual_rate)]
-
-    def _strike_repeatedly(self, context: RunContext) -> list[Step]:
+        must_lower_load = usual_rate > TRICKLE_RATE
+        if must_lower_load:
+            context = context.with_background(context.background._replace(max_rate=TRICKLE_RATE, is_idle=False))
         steps = self._strike_once(context)
         for _ in range(REQUEST_STRIKES - 1):
             steps += [context.timing.ready, *self._strike_once(context)]
-        return steps
+        return [Load(TRICKLE_RATE), *steps, Load(usual_rate)] if must_lower_load else steps
 
     def _strike_once(self, context: RunContext) -> list[Step]:
+        situations = set(self.state.situations)
+        # If the state has no election, start-up or catch-up, it takes requests to bring the moment about.
+        needs_requests = situations <= {STEADY, OUTAGE}
+        # Any other situation is over when the state's steps end, so a long wait would be in vain.
+        may_fire_late = STEADY in situations or CATCH_UP in situations
+        timeout_s = min(context.timing.outage_s + 0.5, MAX_WAIT_S) if may_fire_late else SETTLE_S
+
         before, after = self.state.setup(context)
         fault = self._trigger(context)
         steps: list[Step] = [fault]
         if after:
             steps += [ARMING_S, *after]
-        steps += [Condition(fired=True, timeout_s=self._firing_timeout_s(context)), Heal(fault)]
-        # If the state has no election, start-up or catch-up, it takes requests to bring the moment about.
-        needs_requests = set(self.state.situations) <= {STEADY, OUTAGE}
+        steps += [Condition(fired=True, timeout_s=timeout_s), Heal(fault)]
         return [*before, *_with_load(steps, context, needs_requests=needs_requests)]
-
-    def _firing_timeout_s(self, context: RunContext) -> float:
-        if STEADY in self.state.situations or CATCH_UP in self.state.situations:
-            return min(context.timing.outage_s + 0.5, MAX_WAIT_S)
-        return SETTLE_S  # any other situation is over when the state's steps end, so a long wait is in vain
 
     def _trigger(self, context: RunContext) -> Fault:
         awaits_election = _action(self.action).lasts or self.victim == LEADER
         seconds = context.timing.outage_s if awaits_election else BRIEF_S
         step = strike(self.moment.event, self.action, seconds, node=self.state.watched, target=self.victim)
-        if self.moment.point is not None and self.moment is not ANY_WRITE:
+
+        # When exactly it fires
+        if self.moment is ANY_WRITE:
+            if self.action in DISK_ERRORS:  # successive writes may store records of different kinds
+                step["skip"] = context.rng.randint(0, MAX_SKIPPED)
+        elif self.moment.point is not None:
             step |= {"on": POINT.strip(), "points": [str(self.moment.point)]}
-        if self._may_skip_occurrences():
-            step["skip"] = context.rng.randint(0, MAX_SKIPPED)
-        if self.moment.point is None and context.rng.random() < 0.5:
+            # The later the strike, the more may depend on the unsynced data. But a file may be replaced only once.
+            if self.moment.has_data_at_risk and not self.moment.replaces_a_file:
+                step["skip"] = context.rng.randint(0, MAX_SKIPPED)
+        elif context.rng.random() < 0.5:  # at a log line or a change of role
             step["after"] = round(log_uniform(context.rng, *STRIKE_DELAY_RANGE_S), 4)
 
         if self.action in DISK_ERRORS and "kill" in context.space.actions:
@@ -305,27 +327,6 @@ class TriggeredStrike(NamedTuple):
             delay_s = min(WRITES_AFTER_ERROR / max(context.timing.writes_per_s, 1.0), SETTLE_S)
             return trigger(step, strike(APPLIED, "kill", after=round(delay_s, 3)))
         return trigger(step)
-
-    def _may_skip_occurrences(self) -> bool:
-        if self.moment is ANY_WRITE:
-            return self.action in DISK_ERRORS  # successive writes may store records of different kinds
-        if self.moment.replaces_a_file:  # it may not occur again
-            return False
-        return self.moment.has_data_at_risk  # the later the strike, the more may depend on the unsynced data
-
-
-def _describe(moment: Moment, *, with_unsynced: bool = True) -> str:
-    """Returns the words that follow "when a node" in a name, such as "is elected"."""
-    if moment is ANY_WRITE:
-        return "stores a request"
-    if moment.event in ROLE_CHANGES:
-        return ROLE_CHANGES[moment.event]
-    if moment.point is None:
-        return f'logs "{moment.event.removeprefix(LOG)}"'
-    text = f"is about to {moment.point.call} {moment.point.path}"
-    if with_unsynced:
-        text += "".join(f" (unsynced: {change})" for change in moment.point.unsynced)
-    return text
 
 
 Composition = ImmediateStrike | TriggeredStrike

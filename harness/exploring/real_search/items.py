@@ -4,7 +4,11 @@ An event (log_events.py) is a log line, a change of role or a crash point. A cra
 file, and the changes that were unsynced at that time, as in "sync wal; unsynced: new data of snap".
 
 Each run counts its events by *situation*, such as during an election (situations.py). So an episode can bring that
-situation about, and then wait for the event.
+situation about, and then wait for the event. The moments are derived from those counts in three steps:
+
+1. `listed_events` splits each crash point, so that it has at most one unsynced change.
+2. `count_situations` adds up the runs, and drops the crash points whose unsynced change is irrelevant.
+3. `list_moments` drops the events that the next run is unlikely to see, and finds the usual situations of the others.
 """
 
 from __future__ import annotations
@@ -30,6 +34,12 @@ RUNS_TO_RECUR: Final = 3
 """After this many runs, a crash point that has occurred only once is no longer awaited."""
 LINES_PER_EPISODE: Final = {ELECTION: 0.1, START_UP: 0.1, CATCH_UP: 0.1, OUTAGE: 0.2, STEADY: 1.0}
 """By situation, how often a line must have been logged for each episode played, to be worth waiting for."""
+
+
+def _completes_a_rename(point: CrashPoint) -> bool:
+    """Returns whether the call syncs the directory in which a file has just been renamed."""
+    directories = [str(PurePosixPath(change.path).parent) for change in point.unsynced if change.kind == RENAMING]
+    return point.call == "sync" and point.path in directories
 
 
 class CrashOrder(NamedTuple):
@@ -111,7 +121,9 @@ def count_situations(runs: Iterable[Observed]) -> dict[str, Counter[str]]:
 
 
 def _irrelevant_points(occurrences: Mapping[str, int]) -> Iterator[str]:
-    """Yields the listed events of the crash points whose unsynced change is there by chance, or is harmless."""
+    """Yields the listed events of the crash points whose unsynced change is there by chance, or is harmless.
+
+    If a change was unsynced at 40 calls of "sync wal" but at only 3 of "sync vote", the 3 count as chance."""
     points_by_change: defaultdict[Unsynced, dict[str, CrashPoint]] = defaultdict(dict)
     for event in occurrences:
         if point := crash_point_in(event):
@@ -138,41 +150,33 @@ def _may_lack_a_sync(point: CrashPoint, change: Unsynced) -> bool:
     return point.path != path_to_sync
 
 
-def _completes_a_rename(point: CrashPoint) -> bool:
-    directories = [str(PurePosixPath(change.path).parent) for change in point.unsynced if change.kind == RENAMING]
-    return point.call == "sync" and point.path in directories
-
-
 def list_moments(runs: Sequence[Observed], changed: frozenset[str], declared: Iterable[str] = ()) -> list[Moment]:
     """Returns the moments that can occur in a run in which these server parameters are `changed` from their defaults.
 
     The events that the system's client class has `declared` are included even if no run has seen them."""
     anywhere = frozenset({STEADY, ELECTION, START_UP, CATCH_UP})
     moments = [Moment(event, point=None, situations=anywhere, occurrences=0) for event in declared]
-    return [*moments, *_observed_moments(runs, changed)]
 
-
-def _observed_moments(runs: Sequence[Observed], changed: frozenset[str]) -> Iterator[Moment]:
-    parameters = _needed_parameters(runs)
+    needed_parameters = _needed_parameters(runs)
     roles = _roles_by_event(runs)
-    events = {event: counts for event, counts in count_situations(runs).items() if parameters[event] <= changed}
-    rename_targets = _unsynced_rename_targets(events)
-    for event, counts in events.items():
+    counts_by_event = count_situations(runs)
+    possible_events = [event for event in counts_by_event if needed_parameters[event] <= changed]
+    rename_targets = _unsynced_rename_targets(possible_events)
+    for event in possible_events:
+        counts = counts_by_event[event]
         point = crash_point_in(event)
-        occurrences = counts.total()
-        if point is not None and occurrences == 1 and len(runs) >= RUNS_TO_RECUR:
+        if point is not None and counts.total() == 1 and len(runs) >= RUNS_TO_RECUR:
             continue  # its file probably has a random name
+        usable_counts = counts
         if event.startswith(LOG):
-            comparable_runs = [run.reach for run in runs if parameters[event] <= run.changed]
-            counts = Counter({name: counts[name] for name in counts if _is_predictable(event, name, comparable_runs)})
-        if counts:
+            comparable_runs = [run.reach for run in runs if needed_parameters[event] <= run.changed]
+            predictable = [situation for situation in counts if _is_predictable(event, situation, comparable_runs)]
+            usable_counts = Counter({situation: counts[situation] for situation in predictable})
+        if usable_counts:
+            situations = _usual_situations(usable_counts)
             replaces_a_file = _replaces_a_file(point, rename_targets)
-            yield Moment(event, point, _usual_situations(counts), occurrences, frozenset(roles[event]), replaces_a_file)
-
-
-def _unsynced_rename_targets(events: Iterable[str]) -> set[str]:
-    points = filter(None, map(crash_point_in, events))
-    return {point.path for point in points if point.call == "rename" and point.unsynced}
+            moments.append(Moment(event, point, situations, counts.total(), frozenset(roles[event]), replaces_a_file))
+    return moments
 
 
 def _needed_parameters(runs: Sequence[Observed]) -> dict[str, frozenset[str]]:
@@ -194,6 +198,11 @@ def _roles_by_event(runs: Sequence[Observed]) -> defaultdict[str, set[str]]:
     return roles
 
 
+def _unsynced_rename_targets(events: Iterable[str]) -> set[str]:
+    points = filter(None, map(crash_point_in, events))
+    return {point.path for point in points if point.call == "rename" and point.unsynced}
+
+
 def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:
     """Returns whether bringing a situation about is likely to make a node log a line.
 
@@ -208,15 +217,6 @@ def _is_predictable(line: str, situation: str, runs: Sequence[Reach]) -> bool:
     return len(runs_with_line) >= len(runs) / 2 and counts[situation] >= LINES_PER_EPISODE[situation] * episodes
 
 
-def _replaces_a_file(point: CrashPoint | None, rename_targets: Collection[str]) -> bool:
-    if point is None or not point.unsynced:
-        return False
-    [change] = point.unsynced
-    if change.kind == TRUNCATION and change.path == point.path:
-        return True
-    return change.is_content and change.path in rename_targets
-
-
 def _usual_situations(counts: Counter[str]) -> frozenset[str]:
     """Returns the situations in which to wait for an event, given its count in each."""
     most = max(counts.values())
@@ -226,3 +226,12 @@ def _usual_situations(counts: Counter[str]) -> frozenset[str]:
         # Start-up is the exception, because that trigger watches only a node that is down.
         usual = {STEADY, START_UP} if START_UP in usual else {STEADY}
     return frozenset(usual)
+
+
+def _replaces_a_file(point: CrashPoint | None, rename_targets: Collection[str]) -> bool:
+    if point is None or not point.unsynced:
+        return False
+    [change] = point.unsynced
+    if change.kind == TRUNCATION and change.path == point.path:
+        return True
+    return change.is_content and change.path in rename_targets

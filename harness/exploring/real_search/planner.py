@@ -1,10 +1,15 @@
-"""Chooses the episodes of a run by one rule: the next comes from the family that has had the least time.
+"""Chooses the episodes of a run, so that all *families* of similar episodes get about the same time.
 
-A *family* is a set of similar episodes. An experiment from which a system recovers slowly uses up its family's time,
-and so becomes rare without a weight of its own. Within a family, the least played entry is next.
+An episode is built from an *entry*: a `Row` of a table, or a generated `Composition`. An entry is identified by its
+*choices*, such as the state, moment, action and victim ("a follower", "disk sync wal", "kill", "leader").
 
-An *entry* is a table row or a composition, from which an episode is built. It is identified by its *choices*, such as
-the state, moment, action and victim ("a follower", "disk sync wal", "kill", "leader").
+1. List the entries that suit the run, and count what earlier runs have played.
+2. Take the family with the lowest `_FamilyRank`, and its entry with the lowest `_EntryRank`.
+3. Count that episode as played, and repeat from step 2 until the run is full.
+4. Put the episodes in their playing order.
+
+For example, if a failover takes 2 s and a crash 10 s, about five failovers are chosen for each crash. An experiment
+from which a system recovers slowly thus becomes rare without a weight of its own.
 """
 
 from __future__ import annotations
@@ -12,7 +17,6 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Sequence
 from itertools import combinations
-from math import inf
 from statistics import median
 from typing import Final, NamedTuple
 
@@ -37,11 +41,17 @@ Entry = Row | Composition
 Choices = tuple[str, ...]
 
 
-class _Rank(NamedTuple):
-    """A sort key for the entries of one family. The lowest is played next."""
-
+class _FamilyRank(NamedTuple):
     stage: int
-    """LAST_STAGE, except for an unplayed row that is to be played early (connections.py)."""
+    """The lowest stage of its entries. Nearly all have LAST_STAGE. A few rows that find the common bugs of applications
+    have a lower stage until they have been played once."""
+    charged_s: float
+    """Its time in recent runs. That counts double once all its entries have been played, triple after a second such
+    round, and so on. A long search thus moves on to what it has not tried."""
+
+
+class _EntryRank(NamedTuple):
+    stage: int
     plays: int
     minus_new_pairs: int
     """The more of its pairs of choices are untried, such as this action at this moment, the earlier an entry comes."""
@@ -49,157 +59,12 @@ class _Rank(NamedTuple):
     """False for a row with a kind of fault that the search has not used yet."""
 
 
-class _PlayCounts:
-    """What the search has played or planned so far, as it matters to a run with this background and these settings."""
-
-    def __init__(self, runs: Sequence[Observed], background: str, changed: frozenset[str]) -> None:
-        self.fault_kinds = {kind for run in runs for kind in run.kinds}
-        self.plays: Counter[Choices] = Counter()
-        self.pairs_by_family: defaultdict[str, set[Choices]] = defaultdict(set)
-        for run in runs:
-            for played in run.reach.episodes:
-                self._count_play(played.family, played.entry_choices)
-
-        self.recent_s_by_family: defaultdict[str, float] = defaultdict(float)
-        self.recent_plays: Counter[Choices] = Counter()
-        self.lengths_s_by_name: defaultdict[str, list[float]] = defaultdict(list)
-        for run in reversed(runs[-RECENT_RUNS:]):
-            for played in run.reach.episodes:
-                self.recent_s_by_family[played.family] += played.seconds
-                if run.reach.background == background:
-                    self.recent_plays[played.entry_choices] += 1
-                if run.changed == changed:
-                    self.lengths_s_by_name[played.name].append(played.seconds)
-
-    def add_planned(self, episode: Episode, seconds: float) -> None:
-        self.fault_kinds.update(fault.kind for fault in episode.faults)
-        self._count_play(episode.family, episode.choices)
-        self.recent_s_by_family[episode.family] += seconds
-        self.recent_plays[episode.choices] += 1
-
-    def _count_play(self, family: str, choices: Choices) -> None:
-        self.plays[choices] += 1
-        self.pairs_by_family[family].update(combinations(choices, 2))
-
-
-class Planner:
-    """Plans one run from the finished `runs`. `changed` names the server parameters that the new run changes."""
-
-    def __init__(
-        self, context: RunContext, runs: Sequence[Observed], changed: frozenset[str], *, is_early: bool
-    ) -> None:
-        self._context = context
-        self._counts = _PlayCounts(runs, context.background.name, changed)
-        self._families: defaultdict[str, dict[Choices, Entry]] = defaultdict(dict)
-        for entry in _list_entries(context, runs, changed):
-            if is_early and entry.family in COINCIDENCES:  # the first runs look for shallow bugs
-                continue
-            self._families[entry.family][entry.choices] = entry
-        self._order = context.rng.sample(list(self._families), len(self._families))  # breaks ties between families
-
-    @property
-    def families(self) -> list[str]:
-        return [name for name in self._order if self._families[name]]
-
-    def has_episodes(self) -> bool:
-        return self._next_episode(inf) is not None
-
-    def count(self, episode: Episode) -> None:
-        """Counts an episode that is planned, in this run or in one that has not finished."""
-        self._counts.add_planned(episode, self._expected_s(episode))
-
-    def plan(self, length_s: float, limit_s: float) -> list[Episode]:
-        """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
-        episodes = []
-        interval_s = self._context.space.plan.experiment.nemesis_interval or 0.0
-        while length_s > 0:
-            episode = self._next_episode(limit_s)
-            if episode is None:
-                break
-            self.count(episode)
-            length_s -= interval_s + self._expected_s(episode)
-            episodes.append(episode)
-        episodes = self._in_playing_order(episodes)
-        # Each episode but the first begins with the user's interval.
-        return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
-
-    def _in_playing_order(self, chosen: Sequence[Episode]) -> list[Episode]:
-        """Orders the chosen episodes, and alternates them with those that every run must have."""
-        episodes = list(chosen)
-        if not self._context.is_application:
-            # Restarts come last, because they would wipe out a wrong state in a server's memory before it shows.
-            episodes.sort(key=self._restarts_servers)
-        for position, required in enumerate(self._episodes_for_every_node()):
-            episodes.insert(2 * position, required)
-        return episodes
-
-    def _next_episode(self, limit_s: float) -> Episode | None:
-        """Returns the episode to play next. On the way, it deletes the entries that this run cannot play."""
-        context = self._context
-        while families := self.families:
-            entries = self._families[min(families, key=self._family_rank)]
-            for entry in sorted(entries.values(), key=self._rank):
-                episode = entry.episode(context)
-                # A family whose episodes are too long to be played would otherwise always have had the least time.
-                fits = bool(compile_episodes([episode], context.timing.ready, limit_s).faults)
-                if fits and context.allows(episode):
-                    return episode
-                del entries[entry.choices]
-        return None
-
-    def _stage(self, entry: Entry) -> int:
-        if isinstance(entry, Row) and self._counts.plays[entry.choices] == 0:
-            return entry.stage
-        return LAST_STAGE
-
-    def _family_rank(self, family: str) -> tuple[int, float]:
-        """A family with an entry of an early stage comes first, and then the family with the least recent time.
-
-        That time counts double once all its entries have been played, triple after a second such round, and so on. A
-        long search thus moves on to what it has not tried."""
-        entries = self._families[family]
-        first_stage = min(map(self._stage, entries.values()))
-        rounds = min(self._counts.recent_plays[choices] for choices in entries)
-        return first_stage, self._counts.recent_s_by_family[family] * (1 + rounds)
-
-    def _rank(self, entry: Entry) -> _Rank:
-        tried_pairs = self._counts.pairs_by_family[entry.family]
-        new_pairs = [pair for pair in combinations(entry.choices, 2) if pair not in tried_pairs]
-        kinds = entry.kinds(self._context) if isinstance(entry, Row) else []
-        return _Rank(
-            stage=self._stage(entry),
-            plays=self._counts.plays[entry.choices],
-            minus_new_pairs=-len(new_pairs),
-            repeats_fault_kinds=self._counts.fault_kinds.issuperset(kinds),
-        )
-
-    def _expected_s(self, episode: Episode) -> float:
-        """Returns an episode's median length so far, or else its pauses plus one outage for each condition."""
-        if lengths_s := self._counts.lengths_s_by_name[episode.name]:
-            return max(MIN_EPISODE_S, median(lengths_s))
-        pauses_s = sum(step for step in episode.steps if isinstance(step, float))
-        conditions = [step for step in episode.steps if isinstance(step, Condition)]
-        return max(MIN_EPISODE_S, pauses_s + max(1, len(conditions)) * self._context.timing.outage_s)
-
-    def _restarts_servers(self, episode: Episode) -> bool:
-        """Returns True if an episode has a crash, or a trigger (a fault with `actions`), which may cause one."""
-        kinds = self._context.space.kinds
-        return any(fault.actions or effects_of_kind(kinds[fault.kind]) & CRASHES for fault in episode.faults)
-
-    def _episodes_for_every_node(self) -> list[Episode]:
-        """Returns the faults that must visit every node in each run, such as upgrades."""
-        space = self._context.space
-        nodes = len(self._context.replicas) + len(space.plan.topology.supporting_nodes)
-        episodes = [Episode(kind, f"inject {kind}", single_fault(kind, self._context)) for kind in space.staged_kinds]
-        return [episode for episode in episodes for _ in range(nodes)]
-
-
-def _list_entries(context: RunContext, runs: Sequence[Observed], changed: frozenset[str]) -> list[Entry]:
+def _list_entries(context: RunContext, runs: Sequence[Observed], changed_parameters: frozenset[str]) -> list[Entry]:
     """Returns all entries that suit a run, in the order that breaks ties within a family."""
     rows = applicable_rows(context, _possible_connection_rows(context, runs))
     context.rng.shuffle(rows)
     declared_events = [LOG + pattern for pattern in traits(context.space.plan.system).log_events.values()]
-    moments = list_moments(runs, changed, declared_events)
+    moments = list_moments(runs, changed_parameters, declared_events)
     strikes = sorted(compositions(context, moments), key=lambda strike: strike.priority)
     return [*strikes, *rows]
 
@@ -212,3 +77,147 @@ def _possible_connection_rows(context: RunContext, runs: Sequence[Observed]) -> 
     futile = {episode.name for episode in played} - {episode.name for episode in played if episode.complete}
     calls = {pair for run in runs for pair in run.reach.connections}
     return [row for row in connection_rows(context, calls) if row.name not in futile or row.stage == LAST_STAGE]
+
+
+class _PlayCounts:
+    """What the search has played or planned so far, for a run with a `background` such as "light load"."""
+
+    def __init__(self, runs: Sequence[Observed], background: str, changed_parameters: frozenset[str]) -> None:
+        # From all runs, for ranking entries
+        self.fault_kinds = {kind for run in runs for kind in run.kinds}
+        self.plays: Counter[Choices] = Counter()
+        self.pairs_by_family: defaultdict[str, set[Choices]] = defaultdict(set)
+        for run in runs:
+            for played in run.reach.episodes:
+                self._count_play(played.family, played.entry_choices)
+
+        # From recent runs, for ranking families and for estimating lengths
+        self.recent_s_by_family: defaultdict[str, float] = defaultdict(float)
+        self.plays_with_background: Counter[Choices] = Counter()
+        self.lengths_s_by_name: defaultdict[str, list[float]] = defaultdict(list)
+        for run in reversed(runs[-RECENT_RUNS:]):
+            for played in run.reach.episodes:
+                self.recent_s_by_family[played.family] += played.seconds
+                if run.reach.background == background:
+                    self.plays_with_background[played.entry_choices] += 1
+                if run.changed == changed_parameters:
+                    self.lengths_s_by_name[played.name].append(played.seconds)
+
+    def add_planned(self, episode: Episode, seconds: float) -> None:
+        self.fault_kinds.update(fault.kind for fault in episode.faults)
+        self._count_play(episode.family, episode.choices)
+        self.recent_s_by_family[episode.family] += seconds
+        self.plays_with_background[episode.choices] += 1
+
+    def _count_play(self, family: str, choices: Choices) -> None:
+        self.plays[choices] += 1
+        self.pairs_by_family[family].update(combinations(choices, 2))
+
+
+class Planner:
+    """Plans one run from the finished `runs`. The new run sets the servers' `changed_parameters`."""
+
+    def __init__(
+        self, context: RunContext, runs: Sequence[Observed], changed_parameters: frozenset[str], *, is_early: bool
+    ) -> None:
+        self._context = context
+        self._counts = _PlayCounts(runs, context.background.name, changed_parameters)
+        self._entries_by_family: defaultdict[str, dict[Choices, Entry]] = defaultdict(dict)
+        for entry in _list_entries(context, runs, changed_parameters):
+            if is_early and entry.family in COINCIDENCES:  # the first runs look for shallow bugs
+                continue
+            self._entries_by_family[entry.family][entry.choices] = entry
+        self._tie_break_order = context.rng.sample(list(self._entries_by_family), len(self._entries_by_family))
+
+    @property
+    def families(self) -> list[str]:
+        return [name for name in self._tie_break_order if self._entries_by_family[name]]
+
+    def plan(self, length_s: float, limit_s: float) -> list[Episode]:
+        """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
+        episodes = []
+        interval_s = self._context.space.plan.experiment.nemesis_interval or 0.0
+        while length_s > 0:
+            episode = self.choose_episode(limit_s)
+            if episode is None:
+                break
+            self.count(episode)
+            length_s -= interval_s + self._expected_s(episode)
+            episodes.append(episode)
+        episodes = self._in_playing_order(episodes)
+        # Each episode but the first begins with the user's interval.
+        return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
+
+    def choose_episode(self, limit_s: float) -> Episode | None:
+        """Builds the best entry that this run can play, and deletes any better entries that it cannot play.
+
+        Without the deletion, a family of unplayable entries would always have had the least time."""
+        context = self._context
+        while self.families:
+            family = min(self.families, key=self._family_rank)
+            entries = self._entries_by_family[family]
+            for entry in sorted(entries.values(), key=self._entry_rank):
+                episode = entry.episode(context)
+                ends_in_time = bool(compile_episodes([episode], context.timing.ready, limit_s).faults)
+                if ends_in_time and context.allows(episode):
+                    return episode
+                del entries[entry.choices]
+        return None
+
+    def _stage(self, entry: Entry) -> int:
+        if isinstance(entry, Row) and self._counts.plays[entry.choices] == 0:
+            return entry.stage
+        return LAST_STAGE
+
+    def _family_rank(self, family: str) -> _FamilyRank:
+        entries = self._entries_by_family[family].values()
+        complete_rounds = min(self._counts.plays_with_background[entry.choices] for entry in entries)
+        return _FamilyRank(
+            stage=min(map(self._stage, entries)),
+            charged_s=self._counts.recent_s_by_family[family] * (1 + complete_rounds),
+        )
+
+    def _entry_rank(self, entry: Entry) -> _EntryRank:
+        tried_pairs = self._counts.pairs_by_family[entry.family]
+        new_pairs = [pair for pair in combinations(entry.choices, 2) if pair not in tried_pairs]
+        kinds = entry.kinds(self._context) if isinstance(entry, Row) else []
+        return _EntryRank(
+            stage=self._stage(entry),
+            plays=self._counts.plays[entry.choices],
+            minus_new_pairs=-len(new_pairs),
+            repeats_fault_kinds=self._counts.fault_kinds.issuperset(kinds),
+        )
+
+    def count(self, episode: Episode) -> None:
+        """Counts an episode that is planned, in this run or in one that has not finished."""
+        self._counts.add_planned(episode, self._expected_s(episode))
+
+    def _expected_s(self, episode: Episode) -> float:
+        """Returns an episode's median length so far, or else its pauses plus one outage for each condition."""
+        if lengths_s := self._counts.lengths_s_by_name[episode.name]:
+            return max(MIN_EPISODE_S, median(lengths_s))
+        pauses_s = sum(step for step in episode.steps if isinstance(step, float))
+        conditions = [step for step in episode.steps if isinstance(step, Condition)]
+        return max(MIN_EPISODE_S, pauses_s + max(1, len(conditions)) * self._context.timing.outage_s)
+
+    def _in_playing_order(self, chosen: Sequence[Episode]) -> list[Episode]:
+        """Orders the chosen episodes, and alternates them with those that every run must have."""
+        episodes = list(chosen)
+        if not self._context.is_application:
+            # Restarts come last, because they would wipe out a wrong state in a server's memory before it shows.
+            episodes.sort(key=self._restarts_servers)
+        for position, required in enumerate(self._episodes_for_every_node()):
+            episodes.insert(2 * position, required)
+        return episodes
+
+    def _restarts_servers(self, episode: Episode) -> bool:
+        """Returns True if an episode has a crash, or a trigger (a fault with `actions`), which may cause one."""
+        kinds = self._context.space.kinds
+        return any(fault.actions or effects_of_kind(kinds[fault.kind]) & CRASHES for fault in episode.faults)
+
+    def _episodes_for_every_node(self) -> list[Episode]:
+        """Returns the faults that must visit every node in each run, such as upgrades."""
+        space = self._context.space
+        nodes = len(self._context.replicas) + len(space.plan.topology.supporting_nodes)
+        episodes = [Episode(kind, f"inject {kind}", single_fault(kind, self._context)) for kind in space.staged_kinds]
+        return [episode for episode in episodes for _ in range(nodes)]

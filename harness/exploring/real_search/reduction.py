@@ -1,12 +1,15 @@
 """Reduces the failures of a search while it runs: finds a short schedule for each, and measures how often that fails.
 
-Between runs, the search asks `Reducer.due` whether there is a failure to reduce and time for it. `Reducer.reduce` then
-gives the failing run to the shrinker (real_shrink/), and journals the result as a `Reduction`. Only the faults are
-reduced; the settings and the workloads stay as they were.
+Between runs, `Reducer.due` says whether there is a failure to reduce and time for it. `Reducer.reduce` then:
 
-The shrinker's runs are called *trials*. They use the workers of the search and get all its checks, but a trial counts
-as a run of the search only if it shows a new failure. A *round* is the time that one trial takes. A *session* is one
-invocation of `raftstorm explore`.
+1. reads the failing run;
+2. gives it to the shrinker (real_shrink/), which removes faults but keeps the settings and the workloads;
+3. journals the result as a `Reduction`;
+4. goes through the shrinker's runs, called *trials*, and makes each that showed a new failure a run of the search.
+
+An `Occurrence` is a failure in one run. Its `after` lists what preceded it, such as "kill" and "restart". Its `key` has
+its symptom, such as a lost write, and its class of trigger, such as a power failure. A *session* is one invocation of
+`raftstorm explore`.
 """
 
 from __future__ import annotations
@@ -38,7 +41,7 @@ from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial, anomaly_symptoms, plan_trial
 from raftstorm.harness.exploring.real_shrink.recording import Recording, read_recording
-from raftstorm.harness.exploring.real_shrink.search import RealShrinker, Shrunk
+from raftstorm.harness.exploring.real_shrink.search import RealShrinker
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, keep_as_test
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
@@ -63,9 +66,9 @@ SHORT_ENOUGH_S: Final = 60.0
 MEASURED_RUNS: Final = 2
 """A reduction stops shortening at SHORT_ENOUGH_S, and measures its schedule in MEASURED_RUNS runs. `raftstorm shrink`
 does more of both, but in a search the time is better spent on reducing another bug."""
-MIN_ROUNDS: Final = 2
-USUAL_ROUNDS: Final = 5
-"""This many rounds are enough to confirm a good guess and to measure it."""
+MIN_TRIALS: Final = 2
+USUAL_TRIALS: Final = 5
+"""This many trials in a row are enough to confirm a good guess and to measure it."""
 LONGEST_RUN_S: Final = 200.0
 """A reduction may have to wait this long for the runs in progress to end."""
 MAX_REDUCTION_S: Final = 600.0
@@ -99,7 +102,7 @@ class Reducer:
         """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
         queue = waiting_for_reduction(outcomes, self.reductions)
         new_symptoms = {entry.failure.symptom for entry in queue if not was_tried(entry.failure, self.reductions)}
-        seconds = self._time_limit_s(len(new_symptoms), round_s=TRIAL_S + overhead_s)
+        seconds = self._time_limit_s(len(new_symptoms), trial_cost_s=TRIAL_S + overhead_s)
         if not queue or seconds is None:
             return None
         most_urgent = queue[0]
@@ -107,25 +110,34 @@ class Reducer:
         known_schedules = [reduction.schedule for reduction in self.reductions if reduction.schedule]
         return Due(most_urgent, seconds, Target(after_same_episode, most_urgent.key.trigger, known_schedules))
 
-    def _time_limit_s(self, new_symptoms: int, round_s: float) -> float | None:
-        """Returns how long the next reduction may take, or None if it should not start now."""
-        session_s = self.progress.budget_s
-        usual_s = USUAL_ROUNDS * round_s
-        if not isfinite(session_s):
-            # SESSION_SHARE applies to the time so far, which the reduction itself extends. That grows, so waiting pays.
-            available_s = (SESSION_SHARE * self.progress.now_s() - self._spent_s) / (1 - SESSION_SHARE)
-            return _portion_s(available_s, new_symptoms, round_s) if available_s >= usual_s else None
+    def _time_limit_s(self, new_symptoms: int, trial_cost_s: float) -> float | None:
+        """Returns how long the next reduction may take, or None if it should not start now.
 
-        available_s = min(SESSION_SHARE * session_s - self._spent_s, self.progress.time_left_s())
-        if available_s < MIN_ROUNDS * round_s:
+        For example, a session of 1,800 s has 600 s for reductions. With three new symptoms, the first gets a portion
+        of 200 s. With one, it gets 300 s, because half is reserved for the failures that are still to be found."""
+        minimum_s = MIN_TRIALS * trial_cost_s
+        usual_s = USUAL_TRIALS * trial_cost_s
+        has_deadline = isfinite(self.progress.budget_s)
+        if has_deadline:
+            available_s = min(SESSION_SHARE * self.progress.budget_s - self._spent_s, self.progress.time_left_s())
+        else:  # solves: spent + available = SESSION_SHARE * (now + available)
+            available_s = (SESSION_SHARE * self.progress.now_s() - self._spent_s) / (1 - SESSION_SHARE)
+        # Each new symptom gets a portion, so that a symptom that does not recur cannot use all the time.
+        portions = min(max(new_symptoms, 1), MAX_PORTIONS)
+        portion_s = min(max(available_s / portions, minimum_s), MAX_REDUCTION_S)
+        unreserved_s = available_s / 2
+
+        if not has_deadline:  # the available time grows, so waiting pays
+            return portion_s if available_s >= usual_s else None
+        if available_s < minimum_s:
             return None
-        portion_s = _portion_s(available_s, new_symptoms, round_s)
-        if self.progress.time_left_s() <= available_s + LONGEST_RUN_S:  # the session is ending
+        if self.progress.time_left_s() <= available_s + LONGEST_RUN_S:  # the session is ending, and needs no reserve
             return portion_s
-        # Half is reserved for the failures that are still to be found. Only a new symptom may take from that half.
-        if available_s / 2 >= usual_s:
-            return min(portion_s, available_s / 2)
-        return min(portion_s, usual_s) if new_symptoms else None
+        if unreserved_s >= usual_s:
+            return min(portion_s, unreserved_s)
+        if new_symptoms:  # only they may take from the reserve
+            return min(portion_s, usual_s)
+        return None
 
     def reduce(
         self, due: Due, outcomes: Sequence[Outcome], overhead_s: float, numbers: Iterator[int]
@@ -138,8 +150,16 @@ class Reducer:
         folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
         shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
 
+        trials: Sequence[FinishedTrial] = ()
         with self._timed_phase():
-            reduction, trials = self._shrink(due, template, folder, overhead_s)
+            try:
+                recording = self._read(due.occurrence, template)
+            except (BadInput, StoreError):  # the run's directory has been removed
+                reduction = Reduction(source=run.number, failure=due.occurrence.failure)
+            else:
+                shrinker = self._create_shrinker(due, recording, template, folder, overhead_s)
+                reduction = self._shrink(due.occurrence, shrinker)
+                trials = shrinker.trials
         if reduction.schedule or not self.progress.interrupted():  # otherwise a later session tries again
             self._record(reduction)
 
@@ -160,78 +180,15 @@ class Reducer:
             self.progress.phase = earlier_phase
             self._spent_s += self.progress.now_s() - began_s
 
-    def _record(self, reduction: Reduction) -> None:
-        schedule = reduction.schedule
-        self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no schedule was found")
-        self.reductions.append(reduction)
-        with self.store.reductions as journal:
-            journal.append(reduction)
-
-    def _with_new_failures(
-        self, trials: Sequence[FinishedTrial], outcomes: Sequence[Outcome]
-    ) -> Iterator[FinishedTrial]:
-        """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger."""
-        seen_symptoms = {occurrence.key.symptom for occurrence in occurrences_in(outcomes)}
-        listed_keys = {key for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
-        for trial in trials:
-            keys = {occurrence.key for occurrence in occurrences_in([trial.outcome])}
-            has_new_symptom = any(key.symptom not in seen_symptoms for key in keys)
-            has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed_keys)
-            if has_new_symptom or has_new_class:
-                seen_symptoms |= {key.symptom for key in keys}
-                listed_keys |= keys
-                yield trial
-
-    def _store_as_run(self, trial: FinishedTrial, number: int) -> Outcome:
-        """Stores a trial as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
-        outcome = msgspec.structs.replace(trial.outcome, number=number)
-        self.progress.echo(f"trial {trial.number} has shown a new failure, and is kept as run {number}")
-        with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
-            path = self.store.run_path(outcome)
-            shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER), dirs_exist_ok=True)
-            folder = RunFolder(path)
-            folder.save_run(folder.run() | {"command": replay_command(path), "name": folder.name})
-            check_run(folder)  # the verdict and the report contain the run's path
-        return outcome
-
-    def _shrink(
-        self, due: Due, template: RealTrial, folder: Path, overhead_s: float
-    ) -> tuple[Reduction, list[FinishedTrial]]:
-        """Runs the shrinker. Returns its result and all its trials, which are stored in `folder`."""
-        occurrence = due.occurrence
-        try:
-            recording = self._read(occurrence, template)
-        except (BadInput, StoreError):  # the run's directory has been removed
-            return Reduction(source=template.number, failure=occurrence.failure), []
-        shrinker = RealShrinker(
-            self.trials,
-            template,
-            folder,
-            recording,
-            due.target,
-            replace(self.progress, budget_s=self.progress.now_s() + due.seconds),
-            trial_s=WRONG_DATA_TRIAL_S if harm_of(occurrence.failure) is Harm.WRONG_DATA else TRIAL_S,
-            short_enough_s=SHORT_ENOUGH_S,
-            measured_runs=MEASURED_RUNS,
-            overheads_s=[overhead_s],
-        )
-        shrunk = shrinker.shrink()
-        reduction = Reduction(source=template.number, failure=occurrence.failure, trials=len(shrinker.trials))
-        if shrunk is None or _failed_only_by_luck(shrunk):
-            return reduction, shrinker.trials
-        with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
-            keep_as_test(RunFolder(shrunk.example.path), shrunk.example, shrunk.rate)
-        run = str(shrunk.example.path.relative_to(self.store.folder))
-        reduction = msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
-        return reduction, shrinker.trials
+    # Step 1: reading the run
 
     def _read(self, occurrence: Occurrence, template: RealTrial) -> Recording:
         """Reads the run of a failure for the shrinker. Raises BadInput or StoreError."""
-        folder, failure = RunFolder(self.store.run_path(occurrence.outcome)), occurrence.group.primary
+        folder = RunFolder(self.store.run_path(occurrence.outcome))
         schedule = folder.path / SCHEDULE
         experiment = msgspec.structs.replace(template.experiment, schedule=str(schedule) if schedule.exists() else None)
         plan = plan_trial(replace(template, experiment=experiment))
-        recording = read_recording(folder, plan, failure, _anomaly_positions(occurrence, folder))
+        recording = read_recording(folder, plan, occurrence.group.primary, _anomaly_positions(occurrence, folder))
         return replace(
             recording,
             settings=(),  # so that the shrinker removes none
@@ -265,21 +222,78 @@ class Reducer:
         preceding_kinds = [name for name in occurrence.after if name in self.space.kinds]
         return {name: variant for name in preceding_kinds if variant in self.space.kinds[name].variants}
 
+    # Steps 2 and 3: shrinking it, and recording the result
 
-def _portion_s(available_s: float, new_symptoms: int, round_s: float) -> float:
-    """Divides the time among the new symptoms, so that a symptom that does not recur cannot use it all."""
-    portions = min(max(new_symptoms, 1), MAX_PORTIONS)
-    return min(max(available_s / portions, MIN_ROUNDS * round_s), MAX_REDUCTION_S)
+    def _create_shrinker(
+        self, due: Due, recording: Recording, template: RealTrial, folder: Path, overhead_s: float
+    ) -> RealShrinker:
+        return RealShrinker(
+            self.trials,
+            template,
+            folder,
+            recording,
+            due.target,
+            replace(self.progress, budget_s=self.progress.now_s() + due.seconds),
+            trial_s=WRONG_DATA_TRIAL_S if harm_of(due.occurrence.failure) is Harm.WRONG_DATA else TRIAL_S,
+            short_enough_s=SHORT_ENOUGH_S,
+            measured_runs=MEASURED_RUNS,
+            overheads_s=[overhead_s],
+        )
+
+    def _shrink(self, occurrence: Occurrence, shrinker: RealShrinker) -> Reduction:
+        """Runs the shrinker. The result has a schedule only if the failure recurred."""
+        shrunk = shrinker.shrink()
+        reduction = Reduction(source=occurrence.outcome.number, failure=occurrence.failure, trials=len(shrinker.trials))
+        if shrunk is None:
+            return reduction
+        if shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0:  # it had failed only by luck
+            return reduction
+        with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
+            keep_as_test(RunFolder(shrunk.example.path), shrunk.example, shrunk.rate)
+        run = str(shrunk.example.path.relative_to(self.store.folder))
+        return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
+
+    def _record(self, reduction: Reduction) -> None:
+        schedule = reduction.schedule
+        self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no schedule was found")
+        self.reductions.append(reduction)
+        with self.store.reductions as journal:
+            journal.append(reduction)
+
+    # Step 4: keeping the trials with a new failure
+
+    def _with_new_failures(
+        self, trials: Sequence[FinishedTrial], outcomes: Sequence[Outcome]
+    ) -> Iterator[FinishedTrial]:
+        """Yields each trial that is the first to show a symptom, or to show it with some known class of trigger."""
+        seen_symptoms = {occurrence.key.symptom for occurrence in occurrences_in(outcomes)}
+        listed_keys = {key for bug in list_bugs(outcomes, self.reductions) for key in bug.keys}
+        for trial in trials:
+            keys = {occurrence.key for occurrence in occurrences_in([trial.outcome])}
+            has_new_symptom = any(key.symptom not in seen_symptoms for key in keys)
+            has_new_class = any(key.trigger != triggers.UNKNOWN for key in keys - listed_keys)
+            if has_new_symptom or has_new_class:
+                seen_symptoms |= {key.symptom for key in keys}
+                listed_keys |= keys
+                yield trial
+
+    def _store_as_run(self, trial: FinishedTrial, number: int) -> Outcome:
+        """Stores a trial as a run of the search. Its schedule is simple, so its new failure is easy to reduce."""
+        outcome = msgspec.structs.replace(trial.outcome, number=number)
+        self.progress.echo(f"trial {trial.number} has shown a new failure, and is kept as run {number}")
+        with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
+            path = self.store.run_path(outcome)
+            shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER), dirs_exist_ok=True)
+            folder = RunFolder(path)
+            folder.save_run(folder.run() | {"command": replay_command(path), "name": folder.name})
+            check_run(folder)  # the verdict and the report contain the run's path
+        return outcome
 
 
 def _remove_trials(folder: Path, keep: Path) -> None:
     for path in list(folder.glob("*")):
         if path != keep:
             shutil.rmtree(path, ignore_errors=True)
-
-
-def _failed_only_by_luck(shrunk: Shrunk) -> bool:
-    return shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0
 
 
 def _anomaly_positions(occurrence: Occurrence, folder: RunFolder) -> list[int]:
