@@ -62,8 +62,7 @@ class _Analysis:
     """The kinds of evidence from which the order of versions was inferred."""
     dropped_reads: str | None
     """Describes the reads that were left out because they do not identify their writer, if any."""
-    unproven_reason: str | None = None
-    """A reason not to attempt a proof."""
+    reason_to_skip_proof: str | None = None
 
 
 @dataclass(frozen=True)
@@ -171,7 +170,7 @@ def _initial_value_hint(registers: Registers) -> str | None:
 
 
 class Proof(NamedTuple):
-    """The result of trying to prove an isolation level. The level holds if all fields are None."""
+    """The result of trying to prove an isolation level. At most one field is set, and none if the level holds."""
 
     counterexample: Anomaly | None = None
     gap: str | None = None
@@ -180,7 +179,7 @@ class Proof(NamedTuple):
     """Why a polynomial check did not finish, which makes the verdict unknown."""
 
 
-@dataclass
+@dataclass(frozen=True)
 class _Decision:
     """Whether a history satisfies the expected level."""
 
@@ -207,49 +206,97 @@ class _Decision:
         return self.verdict is Verdict.VALID and self.unproven_reason is not None
 
     @property
-    def is_unqualified_pass(self) -> bool:
+    def is_proven_pass(self) -> bool:
         return self.verdict is Verdict.VALID and self.unproven_reason is None
-
-    def add_proof(self, proof: Proof) -> None:
-        self.unproven_reason = proof.gap
-        if proof.unfinished:
-            self.unknown_reasons.append(proof.unfinished)
-        if proof.counterexample is not None:
-            self.violations.append(proof.counterexample)
-            self.counts[proof.counterexample.kind] = 1
-            self.possible.add(proof.counterexample.kind)
 
 
 def _decide(expected: str, analysis: _Analysis, budget: Budget) -> _Decision:
     """Searches the graph for cycles and, if it allows the expected level, tries to prove that level."""
-    decision = _decide_from_graph(expected, analysis, budget)
-    if decision.is_unqualified_pass:
-        decision.add_proof(prove(expected, analysis.versions, decision.possible, budget))
-    conditional = analysis.versions.table.conditional
-    if decision.is_unqualified_pass and conditional:
-        decision.unproven_reason = f"the conditions of {conditional:,} committed transactions were not evaluated"
-    if decision.is_unproven_pass:
+    table = analysis.versions.table
+    anomalies, counts, unfinished_kinds = _search_graph(analysis, budget)
+    violations = [anomaly for anomaly in anomalies if expected in ruled_out([anomaly.kind])]
+    allowed = [anomaly for anomaly in anomalies if expected not in ruled_out([anomaly.kind])]
+    unknown_reasons = _undecided_reasons(expected, counts, unfinished_kinds)
+
+    unproven_reason = None
+    if not violations and not unknown_reasons:
+        if analysis.reason_to_skip_proof:
+            proof = Proof(gap=analysis.reason_to_skip_proof)
+        else:
+            proof = prove(expected, analysis.versions, {*counts, *unfinished_kinds}, budget)
+        if proof.counterexample is not None:
+            violations.append(proof.counterexample)
+            counts[proof.counterexample.kind] = 1
+        elif proof.unfinished:
+            unknown_reasons.append(proof.unfinished)
+        elif proof.gap:
+            unproven_reason = proof.gap
+        elif table.conditional:
+            unproven_reason = f"the conditions of {table.conditional:,} committed transactions were not evaluated"
+    if unproven_reason:
         budget.spend()  # raises if the time ran out, because the proof might then have found a violation
     if analysis.dropped_reads:
-        decision.unknown_reasons.append(analysis.dropped_reads)
-    return decision
+        unknown_reasons.append(analysis.dropped_reads)
+    return _Decision(violations, allowed, counts, {*counts, *unfinished_kinds}, unknown_reasons, unproven_reason)
 
 
-def _decide_from_graph(expected: str, analysis: _Analysis, budget: Budget) -> _Decision:
+def _search_graph(analysis: _Analysis, budget: Budget) -> tuple[list[Anomaly], dict[str, int], Collection[str]]:
+    """Returns examples of all anomalies, their numbers by kind, and the kinds whose search was cut short."""
     table = analysis.versions.table
     cycles = find(analysis.edges, table, analysis.versions.happened, budget)
     counts = {finding.kind: finding.count for finding in analysis.findings} | cycles.count
     anomalies = [anomaly for finding in analysis.findings for anomaly in finding.examples]
     for examples in cycles.examples.values():
         anomalies += [explain(cycle, table, analysis.explain_edge) for cycle in examples]
-    return _Decision(
-        violations=[anomaly for anomaly in anomalies if expected in ruled_out([anomaly.kind])],
-        allowed=[anomaly for anomaly in anomalies if expected not in ruled_out([anomaly.kind])],
-        counts=counts,
-        possible={*counts, *cycles.incomplete},
-        unknown_reasons=_undecided_reasons(expected, counts, cycles.incomplete),
-        unproven_reason=analysis.unproven_reason,
-    )
+    return anomalies, counts, cycles.incomplete
+
+
+def _undecided_reasons(expected: str, found: Collection[str], incomplete: Collection[str]) -> list[str]:
+    undecided = sorted(kind for kind in incomplete if expected in ruled_out([kind]))
+    unfinished = [f"the search for {', '.join(undecided)} reached its limit"] if undecided else []
+    return unfinished + [
+        f"{kind} was found, and {expected} forbids only some such cycles, which are not distinguished"
+        for kind in partly_forbidden(expected, found)
+    ]
+
+
+def _decided_by_graph(versions: Lists | Registers) -> list[str]:
+    """Returns the isolation levels that an acyclic dependency graph proves by itself.
+
+    These are the levels that ignore rw edges, and for lists also the others, because only unread list versions are
+    unordered.
+    """
+    prefixes = ("", "strong-session-", "strong-")
+    levels = [f"{prefix}read-committed" for prefix in prefixes]
+    if isinstance(versions, Lists):
+        return [*levels, "serializable", "strong-session-serializable", "strict-serializable"]
+    return [*levels, *(f"{prefix}read-uncommitted" for prefix in prefixes)]
+
+
+def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], budget: Budget) -> Proof:
+    """Proves or refutes an isolation level. Raises OutOfTime if the time limit is reached first.
+
+    `anomalies` are the kinds that the dependency graph has or may have, none of which the level forbids.
+    """
+    excluded = ruled_out(anomalies)
+    if any(implies(name, model) and name not in excluded for name in _decided_by_graph(versions)):
+        return Proof()
+    no_algorithm = Proof(gap=f"there is no exact algorithm for {model}, and no stronger level was proven")
+    target = next(name for name in LEVELS if implies(name, model))  # the weakest sufficient level with an algorithm
+    if target in excluded:
+        return no_algorithm
+    problem = build_problem(versions)
+    try:
+        txns = refute(problem, LEVELS[target], budget)
+    except TooLarge:
+        return Proof(unfinished=f"{problem.size:,} transactions are too many to decide {target}: check a shorter run")
+    except SearchLimit:
+        return Proof(gap="the search for a valid order reached its limit")
+    if txns is None:
+        return Proof()
+    anomaly = Counterexample(minimize(problem, target, txns, budget), versions.table).to_anomaly()
+    # A counterexample to the stronger target level need not refute the level that was asked for.
+    return Proof(anomaly) if model in ruled_out([anomaly.kind]) else no_algorithm
 
 
 def _result(checker: ListAppend | RwRegister, expected: str, analysis: _Analysis, budget: Budget) -> Result:
@@ -279,7 +326,7 @@ def _details(expected: str, analysis: _Analysis, decision: _Decision) -> dict[st
     return {
         "promised": expected,
         "promise": f"Transactions {verb} {expected}.",
-        "proven": decision.verdict is Verdict.INVALID or decision.is_unqualified_pass,
+        "proven": decision.verdict is Verdict.INVALID or decision.is_proven_pass,
         "anomalies": decision.counts,
         "ruled_out": sorted(ruled_out(decision.counts)),
         "weakest_ruled_out": sorted(weakest(ruled_out(decision.counts))),
@@ -292,56 +339,10 @@ def _details(expected: str, analysis: _Analysis, decision: _Decision) -> dict[st
 
 
 def _levels_that_hold(expected: str, analysis: _Analysis, decision: _Decision, budget: Budget) -> list[str]:
-    if analysis.dropped_reads or analysis.unproven_reason or analysis.versions.table.conditional:
+    if analysis.dropped_reads or analysis.reason_to_skip_proof or analysis.versions.table.conditional:
         return []  # part of the history was not analyzed, so nothing can be proven
-    proven = [expected] if decision.is_unqualified_pass else []
+    proven = [expected] if decision.is_proven_pass else []
     return strongest_proven(analysis.versions, decision.possible, proven, budget)
-
-
-def _outcomes(table: Table) -> dict[str, int]:
-    counts = np.bincount(table.outcome, minlength=INFO + 1).tolist()
-    return {"ok": counts[OK], "fail": counts[FAIL], "info": counts[INFO]}
-
-
-def _summarize_anomalies(kinds: Collection[str]) -> str:
-    """Summarizes the anomalies found and the weakest levels that they rule out."""
-    models = weakest(ruled_out(kinds))
-    return f" ({', '.join(kinds)} found, which rules out {', '.join(sorted(models))})" if models else ""
-
-
-def _undecided_reasons(expected: str, found: Collection[str], incomplete: Collection[str]) -> list[str]:
-    undecided = sorted(kind for kind in incomplete if expected in ruled_out([kind]))
-    unfinished = [f"the search for {', '.join(undecided)} reached its limit"] if undecided else []
-    return unfinished + [
-        f"{kind} was found, and {expected} forbids only some such cycles, which are not distinguished"
-        for kind in partly_forbidden(expected, found)
-    ]
-
-
-def prove(model: str, versions: Lists | Registers, anomalies: Collection[str], budget: Budget) -> Proof:
-    """Proves or refutes an isolation level. Raises OutOfTime if the time limit is reached first.
-
-    `anomalies` are the kinds that the dependency graph has or may have, none of which the level forbids.
-    """
-    excluded = ruled_out(anomalies)
-    if any(implies(name, model) and name not in excluded for name in _decided_by_graph(versions)):
-        return Proof()
-    no_algorithm = Proof(gap=f"there is no exact algorithm for {model}, and no stronger level was proven")
-    target = next(name for name in LEVELS if implies(name, model))  # the weakest sufficient level with an algorithm
-    if target in excluded:
-        return no_algorithm
-    problem = build_problem(versions)
-    try:
-        txns = refute(problem, LEVELS[target], budget)
-    except TooLarge:
-        return Proof(unfinished=f"{problem.size:,} transactions are too many to decide {target}: check a shorter run")
-    except SearchLimit:
-        return Proof(gap="the search for a valid order reached its limit")
-    if txns is None:
-        return Proof()
-    anomaly = Counterexample(minimize(problem, target, txns, budget), versions.table).to_anomaly()
-    # A counterexample to the stronger target level need not refute the level that was asked for.
-    return Proof(anomaly) if model in ruled_out([anomaly.kind]) else no_algorithm
 
 
 def strongest_proven(
@@ -361,14 +362,12 @@ def strongest_proven(
     return sorted(strongest(held))
 
 
-def _decided_by_graph(versions: Lists | Registers) -> list[str]:
-    """Returns the isolation levels that an acyclic dependency graph proves by itself.
+def _outcomes(table: Table) -> dict[str, int]:
+    counts = np.bincount(table.outcome, minlength=INFO + 1).tolist()
+    return {"ok": counts[OK], "fail": counts[FAIL], "info": counts[INFO]}
 
-    These are the levels that ignore rw edges, and for lists also the others, because only unread list versions are
-    unordered.
-    """
-    prefixes = ("", "strong-session-", "strong-")
-    levels = [f"{prefix}read-committed" for prefix in prefixes]
-    if isinstance(versions, Lists):
-        return [*levels, "serializable", "strong-session-serializable", "strict-serializable"]
-    return [*levels, *(f"{prefix}read-uncommitted" for prefix in prefixes)]
+
+def _summarize_anomalies(kinds: Collection[str]) -> str:
+    """Summarizes the anomalies found and the weakest levels that they rule out."""
+    models = weakest(ruled_out(kinds))
+    return f" ({', '.join(kinds)} found, which rules out {', '.join(sorted(models))})" if models else ""

@@ -21,6 +21,11 @@ The main arrays of `Lists` are:
     position[step]   where an append's element is in the list, or a negative number if no read shows it
     clean[key]       whether all reads agree and have no duplicates
     trusted[key]     the length up to which they do
+
+An *element* is an index into `element_read`, `element_position` and `element_writer` (its append step, negative if
+there is none). These cover each key's longest read, and the reads that disagree with it.
+
+Several functions sort an array and then compare neighbours, which are `array[:-1]` and `array[1:]`.
 """
 
 from __future__ import annotations
@@ -50,6 +55,14 @@ def find(lists: Lists) -> list[AnomalyCount]:
     ]
 
 
+def _raw_key(lists: Lists, read: int) -> object:
+    return lists.table.keys[lists.key[read]]
+
+
+def _key_text(lists: Lists, read: int) -> str:
+    return fmt.name(_raw_key(lists, read))
+
+
 def _unexpected_elements(lists: Lists, kind: str, elements: Integers, problem: str) -> list[AnomalyCount]:
     """Reports elements that should not be in their lists, given their indexes in `lists.element_read`."""
 
@@ -57,7 +70,7 @@ def _unexpected_elements(lists: Lists, kind: str, elements: Integers, problem: s
         read, position = int(lists.element_read[element]), int(lists.element_position[element])
         result = lists.shown(read)
         text = (
-            f"T1 read {_key(lists, read)} as {fmt.read_around(result, position)}, "
+            f"T1 read {_key_text(lists, read)} as {fmt.read_around(result, position)}, "
             f"which shows {fmt.value(result[position])}{problem}"
         )
         return Example(text, [lists.txn[read]], _raw_key(lists, read))
@@ -78,7 +91,8 @@ def _describe_divergence(lists: Lists, read: int) -> Example:
     longest = int(lists.longest[lists.key[read]])
     txns = list(dict.fromkeys([lists.txn[read], lists.txn[longest]]))  # one transaction may have made both reads
     first, second = (fmt.read_around(lists.shown(each), int(lists.common[read])) for each in (read, longest))
-    text = f"T1 read {_key(lists, read)} as {first}, and T{len(txns)} as {second}: neither is a prefix of the other"
+    key = _key_text(lists, read)
+    text = f"T1 read {key} as {first}, and T{len(txns)} as {second}: neither is a prefix of the other"
     return Example(text, txns, _raw_key(lists, read))
 
 
@@ -102,7 +116,7 @@ def _describe_reordering(lists: Lists, first: int, second: int) -> Example:
     txns = list(dict.fromkeys([table.txn[first], lists.txn[read]]))
     earlier, later = fmt.value(table.value_of(first)), fmt.value(table.value_of(second))
     text = (
-        f"T1 appended {earlier} and then {later} to {_key(lists, read)}, but T{len(txns)} read "
+        f"T1 appended {earlier} and then {later} to {_key_text(lists, read)}, but T{len(txns)} read "
         f"{fmt.read_around(lists.shown(read), int(lists.position[second]))}, "
         f"in which {earlier} does not precede {later}"
     )
@@ -111,12 +125,12 @@ def _describe_reordering(lists: Lists, first: int, second: int) -> Example:
 
 def _aborted(lists: Lists) -> list[AnomalyCount]:
     """Reports every read that contains an element of a failed transaction."""
-    # The `element_` arrays cover only each key's longest read, and the reads that diverge from it. Any other read
-    # contains a failed element if the prefix that it shares with the longest read does.
     failed_elements = np.flatnonzero(_is_failed_append(lists.table, lists.element_writer))
-    contains_failed = lists.common > _first_position_in_longest(lists, failed_elements)[lists.key]
-    contains_failed[lists.element_read[failed_elements]] = True
-    reads = np.flatnonzero(contains_failed)
+    longest_or_divergent = lists.element_read[failed_elements]
+    # If the longest read is [a b c] and b failed, so did an element of each read that shares more than [a] with it.
+    first_failed_by_key = _first_position_in_longest(lists, failed_elements)
+    long_enough_prefixes = np.flatnonzero(lists.common > first_failed_by_key[lists.key])
+    reads = np.union1d(longest_or_divergent, long_enough_prefixes)
     return finding(lists.table, "G1a", len(reads), map(partial(_describe_aborted, lists), reads))
 
 
@@ -141,8 +155,8 @@ def _describe_aborted(lists: Lists, read: int) -> Example:
     writers = lists.writers.find(np.full(len(result), lists.key[read]), elements)
     position = np.flatnonzero(_is_failed_append(table, writers))[0]
     text = (
-        f"T1 read {_key(lists, read)} as {fmt.read_result(result)}; {fmt.value(result[position])} in it was appended "
-        "by T2, which was aborted"
+        f"T1 read {_key_text(lists, read)} as {fmt.read_result(result)}; {fmt.value(result[position])} in it "
+        "was appended by T2, which was aborted"
     )
     return Example(text, [lists.txn[read], table.txn[writers[position]]], _raw_key(lists, read))
 
@@ -158,7 +172,7 @@ def _intermediate(lists: Lists) -> list[AnomalyCount]:
     def describe(read: int) -> Example:
         step = lists.last_writer[read]
         text = (
-            f"T1 read {_key(lists, read)} as {fmt.read_result(lists.shown(read))}, up to the "
+            f"T1 read {_key_text(lists, read)} as {fmt.read_result(lists.shown(read))}, up to the "
             f"{fmt.value(table.value_of(step))} that T2 appended before it appended more"
         )
         return Example(text, [lists.txn[read], table.txn[step]], _raw_key(lists, read))
@@ -197,6 +211,46 @@ def _internal_anomalies(lists: Lists) -> list[AnomalyCount]:
     return finding(table, "internal", len(internal), internal) + finding(table, "future-read", len(future), future)
 
 
+def suspects(lists: Lists) -> Integers:
+    """Returns the transactions that may be internally inconsistent. All others need no further check.
+
+    It compares the lengths that a transaction's consecutive steps on one key found. In "read [a], append b, read
+    [a c b]" they found 1, 2 and 3 elements. That is suspect, because the list grew between the first two steps."""
+    table = lists.table
+    steps = table.ok_steps_by_key()  # sorted by transaction and key
+    if len(steps) < 2:
+        return np.zeros(0, np.int64)
+    previous, current = steps[:-1], steps[1:]
+    length_found = lists.position.copy()  # by step, and negative for an append that no read shows
+    length_found[lists.reads] = lists.length
+    length_left = np.where(table.writes, length_found + 1, length_found)
+    was_read = length_found >= 0
+
+    # Up to the transaction's last read of the key, each step must find the list as the previous one left it.
+    is_adjacent = was_read[previous] & (length_found[current] == length_left[previous])
+    # After that read, others may append in between. An append that was read must only follow the previous step.
+    is_later = was_read[previous] & (length_found[current] >= length_found[previous])
+    lengths_fit = np.where(_is_at_or_before_read(table, steps)[1:], is_adjacent, is_later | ~was_read[current])
+
+    # Lengths prove nothing about a read that disagrees with the longest one.
+    agrees = np.ones(len(table.txn), bool)
+    agrees[lists.reads] = lists.agrees
+    is_consistent = lengths_fit & agrees[previous] & agrees[current]
+    is_same_txn_and_key = table.txn_key[previous] == table.txn_key[current]
+    return np.unique(table.txn[current[is_same_txn_and_key & ~is_consistent]])
+
+
+def _is_at_or_before_read(table: Table, steps: Integers) -> Bools:
+    """Marks each step that is a read, or precedes a read in its group. `steps` are grouped by transaction and key."""
+    txn_key = table.txn_key[steps]
+    group = np.concatenate([[0], np.cumsum(txn_key[1:] != txn_key[:-1])])
+    is_read = ~table.writes[steps]
+    last_read_of_group = np.full(int(group[-1]) + 1, NOWHERE)
+    last_read_of_group[group[is_read]] = steps[is_read]  # the last assignment wins
+    is_marked: Bools = steps <= last_read_of_group[group]
+    return is_marked
+
+
 def _contradicted_read(table: Table, txn: int) -> Example | None:
     steps = table.steps_of(txn)
     if (contradiction := internal_of_lists(steps)) is None:
@@ -218,49 +272,6 @@ def _future_read(table: Table, txn: int) -> Example | None:
     return Example(text, [txn], key)
 
 
-def suspects(lists: Lists) -> Integers:
-    """Returns the transactions that may be internally inconsistent. All others need no further check.
-
-    It compares each step with the previous one on its key in the same transaction."""
-    table = lists.table
-    steps = table.ok_steps_by_key()
-    if len(steps) < 2:
-        return np.zeros(0, np.int64)
-    previous, current = steps[:-1], steps[1:]
-    is_same_txn_and_key = table.txn_key[previous] == table.txn_key[current]
-    diverges = np.zeros(len(table.txn), bool)
-    diverges[lists.reads] = ~lists.agrees
-    # Up to a transaction's last read of a key, only its own appends may extend the list between two of its steps.
-    must_be_adjacent = _is_at_or_before_read(table, steps)[1:]
-    is_misplaced = _is_misplaced(lists, previous, current, must_be_adjacent)
-    is_suspect = is_same_txn_and_key & (is_misplaced | diverges[previous] | diverges[current])
-    return np.unique(table.txn[current[is_suspect]])
-
-
-def _is_at_or_before_read(table: Table, steps: Integers) -> Bools:
-    """Marks each step that is a read, or precedes a read in its group. `steps` are grouped by transaction and key."""
-    txn_key = table.txn_key[steps]
-    group = np.concatenate([[0], np.cumsum(txn_key[1:] != txn_key[:-1])])
-    is_read = ~table.writes[steps]
-    last_read_of_group = np.full(int(group[-1]) + 1, NOWHERE)
-    last_read_of_group[group[is_read]] = steps[is_read]  # the last assignment wins
-    is_marked: Bools = steps <= last_read_of_group[group]
-    return is_marked
-
-
-def _is_misplaced(lists: Lists, previous: Integers, current: Integers, must_be_adjacent: Bools) -> Bools:
-    """Marks the pairs of steps in which the list that `current` found does not follow from `previous`."""
-    length_found = lists.position.copy()  # by step: an append at position 3 found 3 elements
-    length_found[lists.reads] = lists.length
-    before, after = length_found[previous], length_found[current]
-    follows_append = lists.table.writes[previous]
-    follows_unread_append = follows_append & (before < 0)
-    length_after_previous = np.where(follows_append, before + 1, before)
-    is_not_adjacent = (after != length_after_previous) | follows_unread_append
-    is_out_of_order = (after >= 0) & ((after < before) | follows_unread_append)
-    return np.where(must_be_adjacent, is_not_adjacent, is_out_of_order)
-
-
 def _lost_updates(lists: Lists) -> list[AnomalyCount]:
     """Reports pairs of transactions that first read the same version of a key and then appended to it."""
     reads = np.flatnonzero(lists.agrees & lists.is_first_access & lists.is_followed_by_write)
@@ -269,15 +280,8 @@ def _lost_updates(lists: Lists) -> list[AnomalyCount]:
     same = (lists.key[first] == lists.key[second]) & (lists.length[first] == lists.length[second])
 
     def describe(one: int, other: int) -> Example:
-        text = f"T1 and T2 both read {_key(lists, one)} as {fmt.read_result(lists.shown(one))}, and both appended to it"
+        result = fmt.read_result(lists.shown(one))
+        text = f"T1 and T2 both read {_key_text(lists, one)} as {result}, and both appended to it"
         return Example(text, [lists.txn[one], lists.txn[other]], _raw_key(lists, one))
 
     return finding(lists.table, "lost-update", int(same.sum()), map(describe, first[same], second[same]))
-
-
-def _raw_key(lists: Lists, read: int) -> object:
-    return lists.table.keys[lists.key[read]]
-
-
-def _key(lists: Lists, read: int) -> str:
-    return fmt.name(_raw_key(lists, read))
