@@ -22,7 +22,7 @@ If a checker runs out of time or memory, or crashes, or if no operation succeede
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from functools import partial, reduce
+from functools import reduce
 from typing import TYPE_CHECKING, Any, Final, TypeAlias
 
 import msgspec
@@ -138,36 +138,46 @@ def check_all(
     budget: Callable[[], Budget],
     clock: Callable[[], float],
 ) -> list[Result]:
-    """Like `check`, but returns a second result if there are reads in weak modes, such as stale reads."""
+    """Like `check`, but returns a second result if there are reads in weak modes, such as stale reads.
+
+    A file may be ambiguous, so three layers call one another:
+
+        check_every_reading    tries each meaning of the file's fields and timestamps
+        check_reading          tries each meaning of an empty result, such as a read of nil
+        check_unambiguous      runs the checkers"""
     checker = checker_for(model, initial=initial, expect=expect)
-    zero = None  # 0 or "", if a register's reads return that for a missing key
-    if initial is DEFAULT:
-        initial = model.initial
-        if history.readings and model.ignore_nil_reads:
-            zero = history.readings.zero
     _reject_unsupported(history, model)
+    initial_value = model.initial if initial is DEFAULT else initial
+    zero = _zero_for_missing_key(history, model) if initial is DEFAULT else None
     uses_booleans = False  # whether updates respond with true or false
     if model.boolean_checker is not None and has_false_response(history, model.booleans):
         uses_booleans = True
-        checker = model.boolean_checker(initial)
+        checker = model.boolean_checker(initial_value)
     shared_budget = budget()  # for all readings together; each check of weak reads gets a new one
 
-    def check_reading(reading: History) -> list[Result]:
-        """Checks one of the ways to read an ambiguous file."""
-        normalized = _normalize(_zero_as_nil(reading, zero), model, uses_booleans)
+    def check_unambiguous(candidate: History) -> list[Result]:
+        normalized = _normalize(_zero_as_nil(candidate, zero), model, uses_booleans)
         strong, weak = _split_off_weak_reads(normalized, model)
         try:
             result = run_checker(checker, Recording(strong), shared_budget, clock, reraise=(ModelMismatch,))
         except ModelMismatch as error:
             advice = f"; {WAY_OUT}" if history.readings else ""
             reason = f"{error.reason} (checked as {model.name}){advice}"
-            raise HistoryError(reading.line_of(error.event), reason) from error
-        results = [require_success(result, reading)]
+            raise HistoryError(candidate.line_of(error.event), reason) from error
+        results = [require_success(result, candidate)]
         if weak is not None:
-            results.append(_check_weak_reads(weak, initial, budget(), clock))
+            results.append(_check_weak_reads(weak, initial_value, budget(), clock))
         return results
 
-    results = check_every_reading(history, _handling_empty_results(model, initial, check_reading))
+    def check_reading(reading: History) -> list[Result]:
+        if any(f in REMOVALS for f in model.functions):
+            return _check_container(model, initial_value, check_unambiguous, reading)
+        if _has_reads(model):
+            register_initial = initial_value if model.ignore_nil_reads else None
+            return check_both_meanings(reading, initial=register_initial, check=check_unambiguous)
+        return check_unambiguous(reading)
+
+    results = check_every_reading(history, check_reading)
     _add_remarks(results[0], history, model, zero)
     return results
 
@@ -175,6 +185,26 @@ def check_all(
 def _is_builtin(model: Model) -> bool:
     """A custom model lists no operations, because it interprets them itself."""
     return bool(model.functions)
+
+
+def _reject_unsupported(history: History, model: Model) -> None:
+    unknown = history.functions.difference(model.functions, model.rewrites)
+    if unknown and _is_builtin(model):
+        to_report = unknown.intersection(model.unsupported) or unknown  # prefer those that have specific advice
+        first = next(operation for operation in history.operations if operation.f in to_report)
+        why = f"the {model.name} model has no operation {first.f!r}, only {', '.join(model.functions)}"
+        advice = model.unsupported.get(first.f, "if it is one of those, rename it with --map f.OPERATION=NAME")
+        raise HistoryError(history.line_of(first.invoked), f"{why}: {advice}")
+    if model.ordered_results and history.unordered_line:
+        why = f"the result is a set, which has no order, but the {model.name} model needs a list"
+        raise HistoryError(history.unordered_line, why)
+    if _is_builtin(model):
+        validate_transactions(history)
+
+
+def _zero_for_missing_key(history: History, model: Model) -> Any:
+    """Returns 0 or "" if a register's reads return that for a missing key, and otherwise None."""
+    return history.readings.zero if history.readings and model.ignore_nil_reads else None
 
 
 def _zero_as_nil(history: History, zero: Any) -> History:
@@ -221,23 +251,6 @@ def _check_weak_reads(history: History, initial: Any, budget: Budget, clock: Cal
     return run_checker(weak_read_checker(initial), Recording(history), budget, clock)
 
 
-def _add_remarks(result: Result, history: History, model: Model, zero: Any) -> None:
-    remarks = unused_input_remarks(history) if _is_builtin(model) else []
-    if zero is not None:
-        remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
-    if remarks:
-        result.details["remark"] = " ".join([result.details.get("remark", ""), *remarks]).strip()
-
-
-def _handling_empty_results(model: Model, initial: Any, check: Check) -> Check:
-    """Wraps a check so that it tries each meaning that an empty result, such as a read of nil, may have."""
-    if any(f in REMOVALS for f in model.functions):
-        return partial(_check_container, model, initial, check)
-    if _has_reads(model):
-        return partial(check_both_meanings, initial=initial if model.ignore_nil_reads else None, check=check)
-    return check
-
-
 def _check_container(model: Model, initial: Any, check: Check, history: History) -> list[Result]:
     """Checks a queue or a stack. The verdict is unknown if many elements may have been lost to timed-out removals."""
     from raftstorm.checkers.catalog.empty_results import check_empty_results
@@ -256,19 +269,12 @@ def _has_reads(model: Model) -> bool:
     return model.ignore_nil_reads or any(f in READS for f in model.functions)
 
 
-def _reject_unsupported(history: History, model: Model) -> None:
-    unknown = history.functions.difference(model.functions, model.rewrites)
-    if unknown and _is_builtin(model):
-        to_report = unknown.intersection(model.unsupported) or unknown  # prefer those that have specific advice
-        first = next(operation for operation in history.operations if operation.f in to_report)
-        why = f"the {model.name} model has no operation {first.f!r}, only {', '.join(model.functions)}"
-        advice = model.unsupported.get(first.f, "if it is one of those, rename it with --map f.OPERATION=NAME")
-        raise HistoryError(history.line_of(first.invoked), f"{why}: {advice}")
-    if model.ordered_results and history.unordered_line:
-        why = f"the result is a set, which has no order, but the {model.name} model needs a list"
-        raise HistoryError(history.unordered_line, why)
-    if _is_builtin(model):
-        validate_transactions(history)
+def _add_remarks(result: Result, history: History, model: Model, zero: Any) -> None:
+    remarks = unused_input_remarks(history) if _is_builtin(model) else []
+    if zero is not None:
+        remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
+    if remarks:
+        result.details["remark"] = " ".join([result.details.get("remark", ""), *remarks]).strip()
 
 
 def _combine(first: Result, second: Result) -> Result:

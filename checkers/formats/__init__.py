@@ -1,4 +1,4 @@
-"""Readers for history files. `read` is the entry point, and readers.py runs these steps for every format:
+"""Readers for history files. `read` is the entry point, and readers.py and interpretation.py run these steps:
 
 1. Decode: file_decoding.py, layouts.py and detect.py, then edn.py, json_objects.py, csv_rows.py, jepsen_log.py or
    porcupine_json.py. The result is a table of fields (table.py).
@@ -24,9 +24,9 @@ from raftstorm.checkers.formats.detect import detect_format
 from raftstorm.checkers.formats.field_map import FieldMap
 from raftstorm.checkers.formats.file_decoding import strip_ci_prefixes, to_utf8
 from raftstorm.checkers.formats.history_builder import ReadOptions
+from raftstorm.checkers.formats.interpretation import CONVERTED
 from raftstorm.checkers.formats.layouts import Converter, converted, merged, unwrapped, without_comments
 from raftstorm.checkers.formats.readers import (
-    CONVERTED,
     READERS,
     decode_table,
     read_elle_edn,

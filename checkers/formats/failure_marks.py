@@ -1,18 +1,28 @@
-"""Guesses which values of an unused field mark operations that did not succeed, as `won=no` may on a cas.
+"""Guesses which values of an unused field, `name`, mark operations that did not succeed.
 
-unused_fields.py collects the evidence about one field, whose name is `name` here. Each guess becomes an `Option` with
---map entries such as `cas:fail=won=no`. A *lenient* option is tried only if the history is invalid without it.
+1. Group the operations that otherwise seem successful by their kind and their value in the field.
+2. Find the *suspects*: the groups that may not have succeeded after all.
+3. Offer options under which suspects had no effect, and options under which their outcome is unknown.
+
+For example, if reads lack the field `won` and each cas has won=yes or won=no, both groups of cas are suspects. If reads
+often return what the first group wrote, only the second can have had no effect, which gives `cas:fail=won=no`.
+
+A *lenient* option is tried only if the history is invalid without it. `columns` has lists with one entry per operation,
+of which `informative` marks the *reads with results*. Those evidently succeeded.
 """
 
 from __future__ import annotations
 
+import re
 from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
+from itertools import compress
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.formats.choices import as_pattern
+from raftstorm.checkers.formats.choices import MAX_OUTCOMES, as_pattern
 from raftstorm.checkers.formats.field_map import FLAGS, likely_meaning
 from raftstorm.checkers.formats.map_hints import REGISTER
+from raftstorm.checkers.formats.outcome_columns import OutcomeColumns
 from raftstorm.checkers.formats.records import CONDITIONAL, RETURNING
 from raftstorm.checkers.history import Option
 from raftstorm.checkers.readings import MIN_EVIDENCE
@@ -40,26 +50,95 @@ class GroupEvidence(NamedTuple):
     """The field's values on reads that evidently succeeded."""
 
 
-def _suspects(evidence: GroupEvidence) -> list[Group]:
-    """Returns the groups that may not have succeeded."""
-    return sorted(group for group in evidence.sizes if _is_suspect(group, evidence))
+def failure_mark_options(columns: OutcomeColumns, name: str) -> list[Option]:
+    sizes = group_sizes(columns, name, columns.succeeded)
+    if _is_identifier(columns, {group.text for group in sizes}):
+        return []
+    are_outcomes_in_doubt = not columns.states_outcomes or _contradicts_outcomes(columns, name, sizes)
+    if not (are_outcomes_in_doubt or _is_flag_of_updates(columns, name) or _is_response(sizes)):
+        return []
+    evidence = _group_evidence(columns, name, sizes)
+    suspects = sorted(group for group in sizes if _is_suspect(group, evidence))
+    without_effect = [group for group in suspects if _may_have_had_no_effect(group, evidence)]
+    options = list(_no_effect_options(name, without_effect, lenient=not are_outcomes_in_doubt))
+    if are_outcomes_in_doubt:
+        options += _unknown_outcome_options(name, suspects, sizes)
+    return options
+
+
+def group_sizes(columns: OutcomeColumns, name: str, chosen: Iterable[bool]) -> Counter[Group]:
+    """Counts the `chosen` operations by their name and their value in a field."""
+    sizes = Counter(compress(zip(columns.kinds, columns.texts(name), strict=True), chosen))
+    return Counter({Group(f, text): size for (f, text), size in sizes.items() if f})
+
+
+def _is_identifier(columns: OutcomeColumns, texts: set[str]) -> bool:
+    """Returns True if a field has too many values to be an outcome, or numbers the operations of a short file."""
+    if len(texts) > MAX_OUTCOMES:
+        return True
+    numbers_operations = len(texts) == len(columns.kinds) and all(re.search("[0-9]", text) for text in texts)
+    return numbers_operations and not holds_outcomes(texts)
+
+
+def holds_outcomes(texts: set[str]) -> bool:
+    return any(likely_meaning(text) in NOT_OK for text in texts) or (bool(texts) and texts <= {"", *FLAGS})
+
+
+def _contradicts_outcomes(columns: OutcomeColumns, name: str, groups: Collection[Group]) -> bool:
+    """Returns True if a field suggests that some operations failed, although the file says that they succeeded."""
+    if any(likely_meaning(group.text) in NOT_OK for group in groups):
+        return True
+    if any(re.search("[0-9]", group.text) for group in groups):  # it is a count, or the name of a node
+        return False
+    if _is_response(groups):
+        return True
+    return columns.is_register and all(columns.succeeded) and _is_flag_of_updates(columns, name)
+
+
+def _is_flag_of_updates(columns: OutcomeColumns, name: str) -> bool:
+    """Returns True for a boolean field that varies, but not among the reads with results."""
+    texts = columns.texts(name)
+    is_varying_flag = len(set(texts)) > 1 and set(texts) <= {"", *FLAGS}
+    return is_varying_flag and len(set(compress(texts, columns.informative))) < 2
+
+
+def _is_response(groups: Collection[Group]) -> bool:
+    """Returns True if a field is constant except on updates that can be refused, so that it may be their response."""
+    on_unconditional = {group.text for group in groups if group.f not in (*CONDITIONAL, "acquire")}
+    return len(on_unconditional) == 1 and any(group.text not in on_unconditional for group in groups)
+
+
+def _group_evidence(columns: OutcomeColumns, name: str, sizes: Counter[Group]) -> GroupEvidence:
+    returned = set(compress(columns.results, columns.informative))
+    read_back = group_sizes(columns, name, (argument in returned for argument in columns.arguments))
+    texts = columns.texts(name)
+    if columns.has_few_results and all(text in FLAGS or text.isalpha() for text in set(texts)):
+        return GroupEvidence(sizes, read_back, success_texts=set())  # a few reads do not show what a word means
+    return GroupEvidence(sizes, read_back, success_texts=set(compress(texts, columns.informative)))
 
 
 def _is_suspect(group: Group, evidence: GroupEvidence) -> bool:
+    """Decides by the first of four cases that applies. A group's siblings are the other groups of its kind."""
+    # 1. The value is a word for an outcome.
     if likely_meaning(group.text) in NOT_OK:
         return True
     if likely_meaning(group.text) == "ok" and group.text not in FLAGS:
         return False
+
+    # 2. Successful reads have the value too. If they have won=no, won=yes may still be the mark of a successful cas.
     siblings = [other for other in evidence.sizes if other.f == group.f and other != group]
-    if group.text not in evidence.success_texts:
-        return bool(siblings) or _may_all_have_failed(group, evidence)
-    # Successful reads have this value too. But if reads have won=no, and a cas has won=no or won=yes, then "yes" may
-    # be the mark of a successful cas.
-    if not group.is_update or all(sibling.text in evidence.success_texts for sibling in siblings):
-        return False
-    is_majority = evidence.sizes[group] > sum(evidence.sizes[sibling] for sibling in siblings)
-    evidently_succeeded = is_majority and evidence.read_back[group] >= MIN_EVIDENCE
-    return not evidently_succeeded
+    if group.text in evidence.success_texts:
+        sibling_may_mark_success = any(sibling.text not in evidence.success_texts for sibling in siblings)
+        is_majority = evidence.sizes[group] > sum(evidence.sizes[sibling] for sibling in siblings)
+        evidently_succeeded = is_majority and evidence.read_back[group] >= MIN_EVIDENCE
+        return group.is_update and sibling_may_mark_success and not evidently_succeeded
+
+    # 3. The value tells operations of one kind apart.
+    if siblings:
+        return True
+
+    # 4. All operations of the kind have the value. It either describes the kind, or says that they all failed.
+    return _may_all_have_failed(group, evidence)
 
 
 def _may_all_have_failed(group: Group, evidence: GroupEvidence) -> bool:
@@ -68,7 +147,7 @@ def _may_all_have_failed(group: Group, evidence: GroupEvidence) -> bool:
     varies_on_updates = len(update_texts) > 1
     if not group.is_update:
         return varies_on_updates and group.text in update_texts
-    if group.f in CONDITIONAL and group.text in FLAGS and is_response(evidence.sizes):
+    if group.f in CONDITIONAL and group.text in FLAGS and _is_response(evidence.sizes):
         return True
     if evidence.read_back[group] or names_operation(group):
         return False
@@ -76,12 +155,9 @@ def _may_all_have_failed(group: Group, evidence: GroupEvidence) -> bool:
     return varies_on_updates or group.text in FLAGS or may_be_cas_response
 
 
-def failure_options(name: str, evidence: GroupEvidence, *, lenient: bool) -> Iterator[Option]:
-    """Yields an option for each value that may mark updates without effect."""
-    failed = [group for group in _suspects(evidence) if _may_have_had_no_effect(group, evidence)]
-    for text in sorted({group.text for group in failed}):
-        entries = _entries(name, "fail", [group for group in failed if group.text == text])
-        yield Option(entries, f"{text or 'its absence'} marks operations without effect", lenient=lenient)
+def names_operation(group: Group) -> bool:
+    """Returns True if a value is another name for the operation, such as "w" or "/write"."""
+    return group.text == str(group.f)[:1] or group.text.lstrip("/").startswith((str(group.f), *REGISTER))
 
 
 def _may_have_had_no_effect(group: Group, evidence: GroupEvidence) -> bool:
@@ -90,10 +166,15 @@ def _may_have_had_no_effect(group: Group, evidence: GroupEvidence) -> bool:
     return likely_meaning(group.text) == "fail" or evidence.read_back[group] < MIN_EVIDENCE
 
 
-def unknown_outcome_options(name: str, evidence: GroupEvidence) -> Iterator[Option]:
+def _no_effect_options(name: str, groups: Collection[Group], *, lenient: bool) -> Iterator[Option]:
+    for text in sorted({group.text for group in groups}):
+        entries = _entries(name, "fail", [group for group in groups if group.text == text])
+        yield Option(entries, f"{text or 'its absence'} marks operations without effect", lenient=lenient)
+
+
+def _unknown_outcome_options(name: str, suspects: Collection[Group], sizes: Counter[Group]) -> Iterator[Option]:
     """Takes each value in turn to mean success, commonest first. The other suspects then have unknown outcomes."""
-    suspects = _suspects(evidence)
-    texts = [group.text for group, _ in evidence.sizes.most_common()]
+    texts = [group.text for group, _ in sizes.most_common()]
     successes = [text for text in texts if likely_meaning(text) not in NOT_OK]
     if successes and len(set(texts)) > 1:
         combinations = [tuple(group for group in suspects if group.text != success) for success in successes]
@@ -107,14 +188,3 @@ def unknown_outcome_options(name: str, evidence: GroupEvidence) -> Iterator[Opti
 
 def _entries(name: str, outcome: str, groups: Iterable[Group]) -> tuple[str, ...]:
     return tuple(f"{group.f}:{outcome}={name}={as_pattern(group.text)}" for group in groups)
-
-
-def is_response(groups: Collection[Group]) -> bool:
-    """Returns True if a field is constant except on updates that can be refused, so that it may be their response."""
-    on_unconditional = {group.text for group in groups if group.f not in (*CONDITIONAL, "acquire")}
-    return len(on_unconditional) == 1 and any(group.text not in on_unconditional for group in groups)
-
-
-def names_operation(group: Group) -> bool:
-    """Returns True if a value is another name for the operation, such as "w" or "/write"."""
-    return group.text == str(group.f)[:1] or group.text.lstrip("/").startswith((str(group.f), *REGISTER))

@@ -11,7 +11,7 @@
 A *role* is what a field holds, such as `process` or `status`. A *spelling* is a value as normalized text. A *scope* is
 a role, or `operation:role` for one kind of operation. The role `f` is the operation's name.
 
-The tables below have the names and values that are recognized without --map. No decoder interprets a field itself.
+The file has three parts: the names that are recognized without --map, the values that are, and `FieldMap` itself.
 """
 
 from __future__ import annotations
@@ -31,6 +31,8 @@ from raftstorm.checkers.formats.timestamps import UNITS_NS
 
 MapOption: TypeAlias = str | Mapping[str, str | Sequence[str]]
 """The text of --map, or the same entries as a dictionary."""
+
+# The names of fields
 
 _CLOCK: Final = "(?:time|timestamp|at|ts)?(?:[num]?s)?"
 ROLES: Final = {
@@ -59,6 +61,65 @@ ROLES: Final = {
     "rewind": "seektobeginning",
 }
 """The field names that have each role by default, ignoring case and punctuation."""
+
+
+def normal_name(name: str) -> str:
+    """Returns a field's name in snake case: startNs, START_NS and "Start (ns)" are all start_ns."""
+    words = re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])(?<![\W_][num])", "_", name))
+    return "_".join(words).casefold().replace("\N{GREEK SMALL LETTER MU}", "u")
+
+
+def bare_name(name: str) -> str:
+    """Returns a field's name without case and punctuation: Client_ID is clientid."""
+    return normal_name(name).replace("_", "")
+
+
+@lru_cache(maxsize=1024)
+def _role_of_whole_name(name: str) -> str | None:
+    letters = bare_name(name)
+    return next((role for role, pattern in ROLES.items() if re.fullmatch(pattern, letters)), None)
+
+
+def role_of(name: str) -> str | None:
+    """Returns the role that a field has by default.
+
+    A member such as `req.key` has the role of its last part, unless it contradicts the parent, as in `output.key`."""
+    if role := _role_of_whole_name(name):
+        return role
+    parent, _, member = name.rpartition(".")
+    outer_role = _role_of_whole_name(parent.partition(".")[0])
+    member_role = _role_of_whole_name(member)
+    match member_role:
+        case "value" if outer_role in ("input", "output"):
+            return outer_role
+        case "f" | "type" | "key" | "expected" | "new" if outer_role != "output":
+            return member_role
+        case "status" | "success" | "error" | "offset" if outer_role != "input":
+            return member_role
+        case "process" | "start" | "end" if outer_role is None:
+            return member_role
+    return None
+
+
+def _precedence(name: str) -> int:
+    """Ranks the fields that suggest one role: its exact name wins, then a synonym, then a member such as `req.key`."""
+    if bare_name(name) in ROLES:
+        return 0
+    return 1 if _role_of_whole_name(name) else 2
+
+
+def is_within(name: str, parent: str) -> bool:
+    """Returns True if a field is `parent` or a member of it, as `req.key` is of `req`."""
+    return name == parent or name.startswith(f"{parent}.")
+
+
+def is_log_key_part(name: str) -> bool:
+    """Returns True if a field belongs to the key by default in the history of a log, such as Kafka."""
+    return bare_name(name) in ("topic", "partition")
+
+
+# The values of fields
+
 OUTCOMES: Final = {
     **dict.fromkeys(("ok", "success"), "ok"),
     **dict.fromkeys(("fail", "failed"), "fail"),
@@ -93,6 +154,50 @@ _LIKELY_MEANINGS: Final = {
 }
 
 
+def spelling(value: Any) -> str:
+    """Returns the form in which values are compared with a mapping: True, "TRUE" and :true are all the same."""
+    value = int(value) if isinstance(value, float) and value.is_integer() else value
+    # The pattern removes the colon of a keyword, and the ".0" after a single digit.
+    return "" if value is None else re.sub(r"^:|(?<=^\d)\.0$", "", " ".join(str(value).lower().split()))
+
+
+def spellings(table: Table, name: str | None) -> set[str]:
+    """Returns the distinct spellings of a field's values."""
+    return {*map(spelling, {*table.hashable(name)})} if name in table.columns else set()
+
+
+def likely_meaning(text: str) -> str | None:
+    """Returns what a word or a message usually means: invoke, ok, info, fail or absent."""
+    return next((meaning for meaning, pattern in _LIKELY_MEANINGS.items() if pattern.fullmatch(text[:300])), None)
+
+
+def _valid_meanings(role: str) -> list[str]:
+    vocabulary = OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})
+    meanings = list(dict.fromkeys(vocabulary.values()))
+    if role in ("status", "success", *OUTCOME_CARRIERS):
+        meanings.append("absent")
+    return [*meanings, "null"]
+
+
+def matches_pattern(pattern: str, text: str) -> bool:
+    """Matches a pattern in which only * is special."""
+    return fnmatchcase(text, re.sub(r"[?[]", r"[\g<0>]", pattern))
+
+
+def _is_wildcard(pattern: str, meaning: str) -> bool:
+    """A pattern without any letter or digit, such as a lone *, is a wildcard only if it means ok."""
+    if "*" not in pattern:
+        return False
+    return meaning == "ok" or re.search(r"\w", pattern) is not None
+
+
+# The mapping
+
+
+def role_of_scope(scope: str) -> str:
+    return scope.rpartition(":")[2]
+
+
 class Mark(NamedTuple):
     """An entry such as `cas:fail=won=no`: an operation named `f` has the `outcome` if its field `name` is `text`."""
 
@@ -125,32 +230,34 @@ class FieldMap:
         return mapping
 
     def add(self, left: str, right: str) -> None:
-        """Adds the entry left=right, in any of the forms that the top of this file shows."""
+        """Adds the entry left=right."""
         f, _, target = left.rpartition(":")
         if left == "ignore":
             _append_once(self.ignored, right)
-        elif left in SETTINGS:
+        elif left in SETTINGS:  # unit=ms
             if right not in SETTINGS[left]:
                 raise BadOption(f"--map {left} must be one of {', '.join(SETTINGS[left])}, not {right!r}.")
             self.settings[left] = right
-        elif f and target in ("fail", "info"):
+        elif f and target in ("fail", "info"):  # cas:fail=won=no
             name, equals, text = right.partition("=")
             if not equals:
                 raise BadOption(f"--map {left} takes a field and its value, as in {left}=rejected=true.")
             _append_once(self.marks, Mark(f, target, name, spelling(text)))
-        elif "." in target:
+        elif "." in target:  # type.ok=Finish, or get:error.absent=no *
             scope, _, meaning = left.rpartition(".")
             self._add_value(scope, meaning, right)
-        else:
+        else:  # process=proc
             self._add_field(left, right)
 
     def _add_field(self, role: str, name: str) -> None:
         if role not in ROLES:
             raise _no_such_entry(role, role)
-        if self.fields.setdefault(role, name) != name:
-            if role != "key":
-                raise BadOption(f"--map gives {role} two fields, {self.fields[role]!r} and {name!r}.")
+        if self.fields.get(role) in (None, name):
+            self.fields[role] = name
+        elif role == "key":
             _append_once(self.more_keys, name)
+        else:
+            raise BadOption(f"--map gives {role} two fields, {self.fields[role]!r} and {name!r}.")
 
     def _add_value(self, scope: str, meaning: str, value: str) -> None:
         role = role_of_scope(scope)
@@ -223,8 +330,11 @@ class FieldMap:
         return replace(deepcopy(self), fields=fields)
 
     def meaning(self, role: str, text: str, f: str | None = None) -> str | None:
-        """Returns the meaning that the entries give to a spelling, on operations named f."""
-        for meanings in (self.values.get(f"{f}:{role}", {}), self.values.get(role, {})):
+        """Returns the meaning that the entries give to a spelling, on operations named f.
+
+        Entries for f take precedence over general ones, and within each scope an exact entry over a pattern."""
+        for scope in (f"{f}:{role}", role):
+            meanings = self.values.get(scope, {})
             if text in meanings:
                 return meanings[text]
             for pattern, meaning in meanings.items():
@@ -259,37 +369,6 @@ def _split_entries(option: MapOption) -> Iterator[tuple[str, str]]:
             yield from ((left, str(value)) for value in values)
 
 
-def _valid_meanings(role: str) -> list[str]:
-    vocabulary = OUTCOMES if role in OUTCOME_CARRIERS else VOCABULARY.get(role, {})
-    meanings = list(dict.fromkeys(vocabulary.values()))
-    if role in ("status", "success", *OUTCOME_CARRIERS):
-        meanings.append("absent")
-    return [*meanings, "null"]
-
-
-def _is_wildcard(pattern: str, meaning: str) -> bool:
-    """A pattern without any letter or digit, such as a lone *, is a wildcard only if it means ok."""
-    if "*" not in pattern:
-        return False
-    return meaning == "ok" or re.search(r"\w", pattern) is not None
-
-
-def is_within(name: str, parent: str) -> bool:
-    """Returns True if a field is `parent` or a member of it, as `req.key` is of `req`."""
-    return name == parent or name.startswith(f"{parent}.")
-
-
-def _precedence(name: str) -> int:
-    """Ranks the fields that suggest one role: its exact name wins, then a synonym, then a member such as `req.key`."""
-    if bare_name(name) in ROLES:
-        return 0
-    return 1 if _role_of_whole_name(name) else 2
-
-
-def role_of_scope(scope: str) -> str:
-    return scope.rpartition(":")[2]
-
-
 def _append_once(items: list[Any], item: Any) -> None:
     if item not in items:
         items.append(item)
@@ -297,65 +376,3 @@ def _append_once(items: list[Any], item: Any) -> None:
 
 def _no_such_entry(name: str, role: str) -> BadOption:
     return BadOption(f"--map has no entry named {name!r}: {suggest(role, (*ROLES, 'ignore', *SETTINGS))}")
-
-
-def spelling(value: Any) -> str:
-    """Returns the form in which values are compared with a mapping: True, "TRUE" and :true are all the same."""
-    value = int(value) if isinstance(value, float) and value.is_integer() else value
-    # The pattern removes the colon of a keyword, and the ".0" after a single digit.
-    return "" if value is None else re.sub(r"^:|(?<=^\d)\.0$", "", " ".join(str(value).lower().split()))
-
-
-def matches_pattern(pattern: str, text: str) -> bool:
-    """Matches a pattern in which only * is special."""
-    return fnmatchcase(text, re.sub(r"[?[]", r"[\g<0>]", pattern))
-
-
-def likely_meaning(text: str) -> str | None:
-    """Returns what a word or a message usually means: invoke, ok, info, fail or absent."""
-    return next((meaning for meaning, pattern in _LIKELY_MEANINGS.items() if pattern.fullmatch(text[:300])), None)
-
-
-def role_of(name: str) -> str | None:
-    """Returns the role that a field has by default.
-
-    A member such as `req.key` has the role of its last part, unless it contradicts the parent, as in `output.key`."""
-    parent, _, member = name.rpartition(".")
-    if _role_of_whole_name(name) or not parent:
-        return _role_of_whole_name(name)
-    role = _role_of_whole_name(member)
-    parent_role = _role_of_whole_name(parent.partition(".")[0])  # of the outermost parent
-    if role == "value":
-        return parent_role if parent_role in ("input", "output") else None
-    if role in ("f", "type", "key", "expected", "new"):
-        return None if parent_role == "output" else role
-    if role in ("status", "success", "error", "offset"):
-        return None if parent_role == "input" else role
-    return role if role in ("process", "start", "end") and parent_role is None else None
-
-
-@lru_cache(maxsize=1024)
-def _role_of_whole_name(name: str) -> str | None:
-    letters = bare_name(name)
-    return next((role for role, pattern in ROLES.items() if re.fullmatch(pattern, letters)), None)
-
-
-def is_log_key_part(name: str) -> bool:
-    """Returns True if a field belongs to the key by default in the history of a log, such as Kafka."""
-    return bare_name(name) in ("topic", "partition")
-
-
-def normal_name(name: str) -> str:
-    """Returns a field's name in snake case: startNs, START_NS and "Start (ns)" are all start_ns."""
-    words = re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])(?<![\W_][num])", "_", name))
-    return "_".join(words).casefold().replace("\N{GREEK SMALL LETTER MU}", "u")
-
-
-def bare_name(name: str) -> str:
-    """Returns a field's name without case and punctuation: Client_ID is clientid."""
-    return normal_name(name).replace("_", "")
-
-
-def spellings(table: Table, name: str | None) -> set[str]:
-    """Returns the distinct spellings of a field's values."""
-    return {*map(spelling, {*table.hashable(name)})} if name in table.columns else set()

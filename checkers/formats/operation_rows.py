@@ -10,17 +10,11 @@ import msgspec
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.field_map import FieldMap
 from raftstorm.checkers.formats.process_numbers import number_processes
-from raftstorm.checkers.formats.records import (
-    RETURNING,
-    Record,
-    apply_outcomes,
-    extract_arguments,
-    row_times,
-    to_records,
-)
+from raftstorm.checkers.formats.records import RETURNING, Record, apply_outcomes, extract_arguments, to_records
 from raftstorm.checkers.formats.table import Table
+from raftstorm.checkers.formats.time_columns import row_times
 from raftstorm.checkers.history import HistoryError
-from raftstorm.checkers.operations.timestamp_order import Interval, Timeline, interleave
+from raftstorm.checkers.operations.interleaving import Interval, Timeline, interleave, keep_none, keep_one_client
 
 
 class _Operation(msgspec.Struct, gc=False):
@@ -101,7 +95,7 @@ def _extra_without_result(row: Record) -> dict[str, Any] | None:
 def _order_events(operations: list[_Operation], *, doubt_order: bool) -> tuple[list[Record], Timeline]:
     """Returns the operations' events in real-time order, with the process numbers that `interleave` assigns."""
     intervals = [Interval(op.completion.process, op.invocation.time or 0, op.completion.time) for op in operations]
-    timeline = interleave(intervals, own_order=not doubt_order)
+    timeline = interleave(intervals, keep_none if doubt_order else keep_one_client)
     events = []
     for index, is_end, process in timeline.endpoints:
         event = operations[index].completion if is_end else operations[index].invocation

@@ -1,14 +1,19 @@
 """Applies a mapping to a table. The result is records: events with standard fields that are not yet validated.
 
-The mapping (field_map.py) gives each column a *role*, which is what the column holds, such as `process`, `status` or
-`start`. The column with the role `success` is called the *flag*.
+The mapping (field_map.py) gives each column a *role*, which is what the column holds, such as `process` or `status`.
+The column with the role `success` is called the *flag*. `event_records` takes these steps, and operation_rows.py takes
+the first three for a file with one row per operation (`mapping.has_rows`):
+
+1. `to_records` copies the columns into records.
+2. `extract_arguments` assembles each argument, such as [1, 2] from expected=1 and new=2.
+3. `apply_outcomes` reduces the type, the status, the flag and the error to one type: ok, fail or info.
+4. The records are put in order.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 from functools import partial
-from itertools import chain, compress
 from operator import attrgetter
 from typing import Any, Final
 
@@ -18,7 +23,7 @@ from msgspec import UNSET
 from raftstorm.checkers.events import NEMESIS
 from raftstorm.checkers.formats.field_map import OUTCOME_CARRIERS, OUTCOMES, FieldMap
 from raftstorm.checkers.formats.table import Table
-from raftstorm.checkers.formats.timestamps import add_durations, to_nanoseconds
+from raftstorm.checkers.formats.time_columns import convert_times
 from raftstorm.checkers.formats.translation import declared_meanings, marked_outcomes, translate_column
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.operations.operation import QUERIES
@@ -30,9 +35,6 @@ NATIVE_FIELDS: Final[dict[str, type]] = {
 }
 OWN_FIELDS: Final = frozenset((*NATIVE_FIELDS, "independent/key", "cas"))
 """The fields of history.jsonl and of exported files that need no mapping."""
-_MAX_INT64: Final = 2**63 - 1
-_NO_TIME: Final = (None, _MAX_INT64, str(_MAX_INT64))
-"""Go programs give the largest integer as the return time of an operation without a response."""
 FINAL_READ: Final = "final-read"
 RETURNING: Final = frozenset((*QUERIES, FINAL_READ))
 """The operations that take no argument and return a value."""
@@ -60,6 +62,29 @@ class Record(msgspec.Struct, gc=False):
     """The less common fields of the event."""
 
 
+def event_records(table: Table, mapping: FieldMap, *, order: str | None) -> list[Record]:
+    """Returns the records of a file with one record per event, sorted by index if each has a distinct one."""
+    records = to_records(table, mapping)
+    for record, argument in zip(records, extract_arguments(records, table, mapping), strict=True):
+        if record.type is None:
+            raise HistoryError(record.line, "the event has no 'type' field")
+        if argument is not None and record.type == "invoke":
+            if record.value not in (None, argument):
+                raise HistoryError(
+                    record.line, "the input and the value differ: keep only the one that is the argument"
+                )
+            record.value = argument
+    apply_outcomes(records, table, mapping)
+    indexes = [record.index for record in records]
+    if {*map(type, indexes)} == {int} and len({*indexes}) == len(indexes):
+        records.sort(key=attrgetter("index"))
+    elif order is None:
+        _reject_shuffled(records)
+    if order == "time" and all(record.time is not None for record in records):
+        records.sort(key=attrgetter("time"))
+    return records
+
+
 def to_records(table: Table, mapping: FieldMap) -> list[Record]:
     """Returns one record per row. Raises HistoryError for a value without a meaning."""
     column = partial(translate_column, table, mapping)
@@ -82,17 +107,6 @@ def to_records(table: Table, mapping: FieldMap) -> list[Record]:
     return records
 
 
-def _add_extra_field(records: Sequence[Record], name: str, column: Sequence[Any]) -> None:
-    """Adds a column's values to `Record.extra`, except for those that are missing or of the wrong type."""
-    shared: dict[str, dict[str, Any]] = {}  # equal strings share a dictionary: one each would double a record's size
-    for record, value in zip(records, column, strict=False):
-        if value is not UNSET and isinstance(value, NATIVE_FIELDS.get(name, object)):
-            extra = {name: (value == "true") if name == "final" else value}
-            if type(value) is str:
-                extra = shared.setdefault(value, extra)
-            record.extra = record.extra | extra if record.extra else extra
-
-
 def _extra_columns(table: Table, mapping: FieldMap) -> dict[str, list[Any]]:
     """Returns the columns for `Record.extra`, with UNSET for a missing value."""
     column = partial(translate_column, table, mapping)
@@ -105,6 +119,17 @@ def _extra_columns(table: Table, mapping: FieldMap) -> dict[str, list[Any]]:
         extras["log_index"] = [0 if rewinds == "true" else offset for offset, rewinds in rows]
     extras["actual"] = table.columns.get(mapping.fields.get("actual", ""), [])  # here null is a value
     return extras
+
+
+def _add_extra_field(records: Sequence[Record], name: str, column: Sequence[Any]) -> None:
+    """Adds a column's values to `Record.extra`, except for those that are missing or of the wrong type."""
+    shared: dict[str, dict[str, Any]] = {}  # equal strings share a dictionary: one each would double a record's size
+    for record, value in zip(records, column, strict=False):
+        if value is not UNSET and isinstance(value, NATIVE_FIELDS.get(name, object)):
+            extra = {name: (value == "true") if name == "final" else value}
+            if type(value) is str:
+                extra = shared.setdefault(value, extra)
+            record.extra = record.extra | extra if record.extra else extra
 
 
 def _identifiers(column: list[Any]) -> list[Any]:
@@ -123,67 +148,6 @@ def _identifier(value: Any) -> Any:
         is_number = digits.isascii() and digits.isdecimal() and len(digits) < 19 and digits == str(int(digits))
         return int(digits) if is_number else value.removeprefix(":")
     return int(value) if isinstance(value, float) and value.is_integer() else value
-
-
-def convert_times(table: Table, mapping: FieldMap, *roles: str) -> list[int | None]:
-    """Returns the times of the roles in nanoseconds, one column after another. They share a clock and a unit."""
-    if roles[0] not in mapping.fields:
-        return [None] * len(table.lines)
-    if len({*map(mapping.unit_ns, roles)}) > 1:
-        names = " and ".join(repr(mapping.fields[role]) for role in roles)
-        raise HistoryError(table.lines[0], f"{names} must have the same unit")
-    column = [*chain.from_iterable(translate_column(table, mapping, role) for role in roles)]
-    lines = table.lines * len(roles)
-    unit_ns = mapping.unit_ns(roles[0])
-    if not _has_missing_times(column):
-        return list(to_nanoseconds(column, lines, unit_ns))
-    has_time = [value not in _NO_TIME for value in column]
-    times = iter(to_nanoseconds(list(compress(column, has_time)), list(compress(lines, has_time)), unit_ns))
-    return [next(times) if is_present else None for is_present in has_time]
-
-
-def _has_missing_times(column: Sequence[Any]) -> bool:
-    if {*map(type, column)} == {int}:  # the usual case needs only one search of the column
-        return _MAX_INT64 in column
-    return any(marker in column for marker in _NO_TIME)
-
-
-def row_times(table: Table, mapping: FieldMap) -> tuple[list[int | None], list[int | None]]:
-    """Returns the rows' start times and their end times. If the file has durations, one is derived from the other."""
-    count = len(table.lines)
-    if "duration" not in mapping.fields:
-        times = convert_times(table, mapping, "start", "end")
-        return times[:count], times[count:]
-    role, sign = ("start", 1) if "start" in mapping.fields else ("end", -1)
-    column = translate_column(table, mapping, role)
-    units = [mapping.unit_ns(role), mapping.unit_ns("duration")]
-    times, resolution = add_durations(column, translate_column(table, mapping, "duration"), table.lines, units, sign)
-    recorded, derived = times[:count], times[count:]
-    if mapping.settings.get("round") == "down":
-        processes = table.hashable(mapping.fields.get("process"))
-        _lengthen_durations(derived, recorded, processes, step=resolution, sign=sign)
-    return (recorded, derived) if role == "start" else (derived, recorded)
-
-
-def _lengthen_durations(
-    derived: list[Any], recorded: Sequence[Any], processes: Sequence[Any], *, step: int, sign: int
-) -> None:
-    """Makes up for durations that were rounded down, by moving each `derived` time in place by up to `step`.
-
-    If `sign` is 1, the derived times are ends. An end moves later, but stays before the client's next start.
-    If `sign` is -1, they are starts. A start moves earlier, but stays after the client's previous end."""
-    limit_by_process: dict[Any, int] = {}  # that next start or previous end, which the loop has just visited
-    for row in sorted(range(len(recorded)), key=recorded.__getitem__, reverse=sign > 0):
-        process = processes[row]
-        if derived[row] is not None:
-            extension = step
-            if process in limit_by_process:
-                gap = sign * (limit_by_process[process] - derived[row])
-                if gap >= 0:  # otherwise the two operations overlap already
-                    extension = min(step, max(0, gap - 1))
-            derived[row] = max(0, derived[row] + sign * extension)
-        if process is not None:
-            limit_by_process[process] = recorded[row]
 
 
 def extract_arguments(records: Sequence[Record], table: Table, mapping: FieldMap) -> list[Any]:
@@ -244,14 +208,6 @@ def _types_are_outcomes(records: Sequence[Record], mapping: FieldMap) -> bool:
 
 
 def _combine_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap) -> None:
-    """Sets the type of each completion by the first of these that applies:
-
-    1. A status or flag that means "no such key".
-    2. A field that says that the outcome is unknown.
-    3. The outcome that the status or the type states.
-    4. The operation is ok if it ended without an error, and otherwise indeterminate.
-
-    In cases 3 and 4, a false flag may still overturn an ok."""
     type_only_marks_end = marks_completions(mapping)
     has_rows = mapping.has_rows
     statuses, flags, unknowns = (translate_column(table, mapping, role) for role in ("status", "success", "unknown"))
@@ -263,12 +219,23 @@ def _combine_outcomes(records: Sequence[Record], table: Table, mapping: FieldMap
         if "absent" in (status, flag):
             _apply_absence(record)
             continue
+
         stated = _stated_outcome(record, status, mapping, type_only_marks_end)
-        outcome = stated or _implied_outcome(record, flag, is_row=has_rows)
-        if file_states_success and outcome == "ok" and not stated:
+        never_ended = has_rows and record.time is None
+        has_error = bool(record.error) and flag != "true"
+        if stated:
+            record.type = stated
+        elif never_ended or has_error:
+            record.type = "info"
+        elif file_states_success:
             raise HistoryError(record.line, "the outcome is empty, although other operations have one")
-        record.type = "info" if unknown == "true" or flag == "unknown" else outcome
-        if flag == "false":
+        else:
+            record.type = "ok"
+
+        # Two fields can overturn that outcome.
+        if unknown == "true" or flag == "unknown":
+            record.type = "info"
+        elif flag == "false" and record.type == "ok":
             _apply_false_flag(record, mapping, is_stated=bool(stated))
 
 
@@ -281,10 +248,11 @@ def _with_declared_outcomes(statuses: list[str | None], table: Table, mapping: F
     return statuses
 
 
-def _implied_outcome(record: Record, flag: str | None, *, is_row: bool) -> str:
-    if is_row and record.time is None:
-        return "info"  # the operation never ended
-    return "ok" if flag == "true" or not record.error else "info"
+def _apply_absence(record: Record) -> None:
+    """A read of a missing key succeeded, and an update of one failed."""
+    record.type = "ok" if record.f in RETURNING else "fail"
+    if record.type == "ok":
+        record.value = record.output = record.error = None
 
 
 def _stated_outcome(record: Record, status: str | None, mapping: FieldMap, type_only_marks_end: bool) -> str | None:
@@ -296,17 +264,8 @@ def _stated_outcome(record: Record, status: str | None, mapping: FieldMap, type_
     return None if type_only_marks_end and record.type == "ok" else record.type
 
 
-def _apply_absence(record: Record) -> None:
-    """A read of a missing key succeeded, and an update of one failed."""
-    record.type = "ok" if record.f in RETURNING else "fail"
-    if record.type == "ok":
-        record.value = record.output = record.error = None
-
-
 def _apply_false_flag(record: Record, mapping: FieldMap, *, is_stated: bool) -> None:
     """A false flag fails an operation. On a conditional update, or one stated to be ok, it is the response instead."""
-    if record.type != "ok":
-        return
     if not (is_stated or record.f in CONDITIONAL):
         record.type = "fail"
     elif record.output in (None, False) and record.f not in QUERIES:
@@ -314,29 +273,6 @@ def _apply_false_flag(record: Record, mapping: FieldMap, *, is_stated: bool) -> 
     else:
         why = f"the outcome is ok but {mapping.fields['success']!r} is false: record a failed {record.f} as fail"
         raise HistoryError(record.line, why)
-
-
-def event_records(table: Table, mapping: FieldMap, *, order: str | None) -> list[Record]:
-    """Returns the records of a file with one record per event, sorted by index if each has a distinct one."""
-    records = to_records(table, mapping)
-    for record, argument in zip(records, extract_arguments(records, table, mapping), strict=True):
-        if record.type is None:
-            raise HistoryError(record.line, "the event has no 'type' field")
-        if argument is not None and record.type == "invoke":
-            if record.value not in (None, argument):
-                raise HistoryError(
-                    record.line, "the input and the value differ: keep only the one that is the argument"
-                )
-            record.value = argument
-    apply_outcomes(records, table, mapping)
-    indexes = [record.index for record in records]
-    if {*map(type, indexes)} == {int} and len({*indexes}) == len(indexes):
-        records.sort(key=attrgetter("index"))
-    elif order is None:
-        _reject_shuffled(records)
-    if order == "time" and all(record.time is not None for record in records):
-        records.sort(key=attrgetter("time"))
-    return records
 
 
 def _reject_shuffled(records: Sequence[Record]) -> None:

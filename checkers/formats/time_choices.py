@@ -9,7 +9,7 @@ from operator import eq
 from typing import Any
 
 from raftstorm.checkers.formats.map_hints import Columns
-from raftstorm.checkers.formats.records import row_times
+from raftstorm.checkers.formats.time_columns import row_times
 from raftstorm.checkers.history import Choice, Option
 
 

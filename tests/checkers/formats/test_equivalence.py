@@ -12,7 +12,7 @@ import pytest
 from raftstorm.checkers.formats import edn_records, read
 from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
-from raftstorm.checkers.operations.timestamp_order import Interval, interleave
+from raftstorm.checkers.operations.interleaving import Interval, interleave
 from tests.checkers.formats.writers import WRITERS, Call, edn_maps
 from tests.sampling import slow_after
 

@@ -9,7 +9,7 @@ from typing import Any
 import pytest
 
 from raftstorm.checkers.formats import READERS, read
-from raftstorm.checkers.formats.readers import ROW_FORMATS
+from raftstorm.checkers.formats.interpretation import ROW_FORMATS
 from raftstorm.checkers.library import MODELS, check_bytes
 from raftstorm.harness.cli.check import check
 from raftstorm.harness.run.checking import history_file
