@@ -1,11 +1,15 @@
-"""Checks what was inferred from a compose file against the stack while it starts.
+"""Checks what was guessed from a compose file against the stack while it starts.
 
-Three things are observed: which nodes exit with code 0, where the user's client works, and which services connect to
-which. Only what `--services` and `client_ports` leave open is checked. The topology of a cluster never changes, so a
-wrong guess raises WrongGuess with a `--services` that leaves nothing open, and the stack starts again.
+1. Watch the nodes' sockets and exits, and *probe* their ports by running the user's client against them. The guessed
+   ports come first. The other candidates are probed only if the client keeps failing.
+2. Compare that with the guess. Clients may need other ports. A node may be an *outsider*, such as a job or a tool,
+   which should get no faults. A supposed outsider may be a *missed node*, to which other nodes connect.
+3. Correct the guess. A running cluster's topology never changes, so WrongGuess carries a `--services` that leaves
+   nothing open, and the stack starts again.
 
-To *probe* a port is to run the user's client against it. An *outsider* is a service that should get no faults, such as
-a job or a tool. A node is *doubtful* if it may turn out to be one.
+Nodes are judged in *groups*, which share a role and a name apart from its number, since followers may reject a client.
+Suppose that db1 and db2 were guessed to serve on port 7000, and listen on 7001 too. If the client works only on
+db1:7001, and the node `load` exits with code 0, then the stack starts again with `--services db1:7001,db2:7001`.
 """
 
 from __future__ import annotations
@@ -13,8 +17,8 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 from raftstorm.harness.backends.compose.container import ServiceContainer
@@ -39,9 +43,51 @@ LONG_TIMEOUT_S: Final = 20.0
 
 
 @dataclass
-class Observer:
-    """Watches a starting stack. A *group* is the nodes of one role whose names differ only in a number."""
+class _Observations:
+    """What was guessed about the nodes, and what has been seen so far. Nodes are given by name."""
 
+    groups: list[list[str]]
+    guessed_ports: Mapping[str, int]
+    """Only the nodes that are believed to serve clients have one."""
+    candidate_ports: Mapping[str, Sequence[int]]
+    sockets: dict[str, Sockets]
+    exit_codes: dict[str, int] = field(default_factory=dict)
+    probe_results: dict[tuple[str, int], ProbeResult] = field(default_factory=dict)
+    """The latest result, by node and port."""
+
+    def ranked_ports(self, name: str) -> list[int]:
+        guessed = [self.guessed_ports[name]] if name in self.guessed_ports else []
+        return [*guessed, *self.candidate_ports.get(name, ())]
+
+    def works(self, name: str, port: int) -> bool:
+        return self.probe_results.get((name, port)) is ProbeResult.WORKS
+
+    def working_ports(self) -> dict[str, int]:
+        """Returns the best port on which the client works, for each node that has one."""
+        working = {name: [port for port in self.ranked_ports(name) if self.works(name, port)] for name in self.sockets}
+        return {name: ports[0] for name, ports in working.items() if ports}
+
+    def results_on_guessed_ports(self) -> dict[str, ProbeResult | None]:
+        return {name: self.probe_results.get((name, port)) for name, port in self.guessed_ports.items()}
+
+    def is_failing(self, group: Sequence[str]) -> bool:
+        """Returns True for a running group that should serve clients, but does not on any of its guessed ports."""
+        all_results = self.results_on_guessed_ports()
+        group_results = [all_results[name] for name in group if name in all_results]
+        if not group_results or ProbeResult.WORKS in group_results:
+            return False
+        if ProbeResult.REJECTS in group_results and ProbeResult.WORKS in all_results.values():
+            return False  # these are followers, and the leader is in another group
+        return any(name not in self.exit_codes for name in group)
+
+    def finished_jobs(self) -> Iterator[str]:
+        for group in self.groups:
+            if all(self.exit_codes.get(name) == 0 for name in group):
+                yield from group
+
+
+@dataclass
+class Observer:
     project: Project
     topology: Topology
     containers: Mapping[str, ServiceContainer]
@@ -51,195 +97,117 @@ class Observer:
     probe: ClientProbe
 
     def __post_init__(self) -> None:
-        self._guessed_ports = {name: self.nodes[name].layout.client_port for name in self.topology.client_nodes}
-        """The port that each node is believed to serve clients on."""
+        self._may_choose_ports = bool(self.candidates)
         self._is_guess_weak = any(node.connection_guessed for node in self.topology)
         """True if the file leaves it uncertain which nodes or ports clients connect to."""
-        self._doubtful = doubtful_nodes(self.project, self.topology)
+        self._possible_outsiders = doubtful_nodes(self.project, self.topology)
         self._possible_jobs = possible_jobs(self.project, self.topology)
-        self._groups: dict[tuple[str, str], list[str]] = {}
-        """The nodes of each group. It is enough that the client works on one, because followers may reject it."""
+        self._possible_missed_nodes = self.project.guessed
+        self._guessed_ports = {name: self.nodes[name].layout.client_port for name in self.topology.client_nodes}
+        groups: dict[tuple[str, str], list[str]] = {}
         for node in self.topology:
-            self._groups.setdefault((node.role, stem(node.name)), []).append(node.name)
-        self._sockets = dict.fromkeys(self.nodes, Sockets())
-        self._results: dict[tuple[str, int], ProbeResult] = {}
-        """The latest result of probing each node and port."""
-        self._exit_codes: dict[str, int] = {}
-        """The codes of the possible jobs that have exited."""
+            groups.setdefault((node.role, stem(node.name)), []).append(node.name)
+        self._groups = list(groups.values())
+        no_sockets = dict.fromkeys(self.nodes, Sockets())
+        self._observed = _Observations(self._groups, self._guessed_ports, self.candidates, no_sockets)
 
     async def check(self, startup: Startup) -> None:
         """Raises WrongGuess if the stack must start again."""
-        if not self._has_open_questions():
-            return
-        await startup.wait_started()
-        await self._watch(startup)
-        jobs = dict.fromkeys(self._finished_jobs(), "a job, which exited with code 0")
-        if self._working_ports():
-            await self._compare_with_guess(jobs)
-        elif jobs:  # if the client works nowhere, only the exits of jobs prove anything
-            raise self._correction(self._guess_without(jobs), jobs, missed_nodes=[])
+        if self._has_open_questions():
+            await startup.wait_started()
+            await self._watch(startup)
+            await self._compare_with_guess()
 
     def _has_open_questions(self) -> bool:
-        if self._doubtful or self.project.guessed:
+        if self._possible_outsiders or self._possible_missed_nodes:
             return True
-        has_other_ports = any(set(ports) - {self._guessed_ports.get(name)} for name, ports in self.candidates.items())
-        serving_groups = [names for names in self._groups.values() if names[0] in self._guessed_ports]
-        return has_other_ports or (bool(self.candidates) and len(serving_groups) > 1)
-
-    def _ranked_ports(self, name: str) -> list[int]:
-        guessed = [self._guessed_ports[name]] if name in self._guessed_ports else []
-        return [*guessed, *self.candidates.get(name, ())]
-
-    def _working_ports(self) -> dict[str, int]:
-        """Returns the best port on which the client works, for each node that has one."""
-        working: dict[str, int] = {}
-        for name in self.nodes:
-            for port in self._ranked_ports(name):
-                if self._results.get((name, port)) is ProbeResult.WORKS:
-                    working.setdefault(name, port)
-        return working
-
-    def _results_of_guess(self, names: Iterable[str]) -> list[ProbeResult | None]:
-        return [self._results.get((name, self._guessed_ports[name])) for name in names if name in self._guessed_ports]
-
-    def _is_failing(self, group: Sequence[str]) -> bool:
-        """Returns True for a running group that should serve clients, but does not on the guessed ports."""
-        results = self._results_of_guess(group)
-        if not results or ProbeResult.WORKS in results:
+        if not self._may_choose_ports:
             return False
-        if ProbeResult.REJECTS in results and ProbeResult.WORKS in self._results_of_guess(self.nodes):
-            return False  # these are followers, and the leader is in another group
-        return any(name not in self._exit_codes for name in group)
+        has_other_ports = any(set(ports) - {self._guessed_ports.get(name)} for name, ports in self.candidates.items())
+        serving_groups = [group for group in self._groups if group[0] in self._guessed_ports]
+        return has_other_ports or len(serving_groups) > 1
+
+    # Step 1: watch. Only this step changes `_observed`.
 
     async def _watch(self, startup: Startup) -> None:
-        """Probes until the guess works, the client has worked elsewhere for a while, or nothing will work."""
-        began = last_seen_starting = last_seen_failing = time.monotonic()
+        began = last_starting = last_not_working = time.monotonic()
         while True:
             now = time.monotonic()
-            await self._inspect()
+            await self._read_sockets_and_exits()
             if startup.done or now - began > TIMEOUT_S:
-                await self._probe_ports(is_guess_overdue=now - began > self._guess_timeout_s())
+                await self._probe_ports(elapsed_s=now - began)
             if not startup.done:
-                last_seen_starting = now
-            if self._working_ports():
-                if await self._has_seen_enough(now - last_seen_failing, startup):
-                    return
-            else:
-                last_seen_failing = now
-                if now - last_seen_starting > self._give_up_timeout_s():
-                    return
+                last_starting = now
+            if not self._observed.working_ports():
+                last_not_working = now
+            if await self._has_seen_enough(startup, up_s=now - last_starting, working_s=now - last_not_working):
+                return
             await asyncio.sleep(POLL_INTERVAL_S)
 
-    def _guess_timeout_s(self) -> float:
-        """Returns how long to probe only the guessed ports."""
-        return TIMEOUT_S if self._is_guess_weak or self._working_ports() else LONG_TIMEOUT_S
-
-    def _give_up_timeout_s(self) -> float:
-        """Returns how long to keep probing after startup while the client works nowhere."""
-        return 2 * TIMEOUT_S if ProbeResult.BROKEN in self._results_of_guess(self.nodes) else 2 * LONG_TIMEOUT_S
-
-    async def _has_seen_enough(self, working_s: float, startup: Startup) -> bool:
-        """Returns whether to stop probing, now that the client has worked somewhere for `working_s`."""
-        if working_s < LONG_TIMEOUT_S and await self._is_possible_job_busy():
-            return False
-        failing = [names for names in self._groups.values() if self._is_failing(names)]
-        if failing:
-            return working_s > (TIMEOUT_S if all(map(self._seems_misjudged, failing)) else LONG_TIMEOUT_S)
-        # A finished job or a missed node means that the stack starts again, so its start-up need not end.
-        has_finished_job = 0 in self._exit_codes.values()
-        return startup.done or has_finished_job or bool(await self._find_missed_nodes())
-
-    def _seems_misjudged(self, names: Sequence[str]) -> bool:
-        """Returns True if a failing group is more likely to have another port than to be slow to start."""
-        name = next(name for name in names if name in self._guessed_ports)
-        listening, port = self._sockets[name].listening, self._guessed_ports[name]
-        nothing_confirms_port = port not in (*listening, *find_ports(self.project, name).listed)
-        return bool(listening) and (self._is_guess_weak or nothing_confirms_port)
-
-    async def _is_possible_job_busy(self) -> bool:
-        """Returns True while a possible job is at work and listens on no port. It may yet listen, or finish."""
-        running = self._possible_jobs - self._exit_codes.keys()
-        not_listening = [name for name in running if not self._sockets[name].listening]
-        return not all([await self.containers[name].is_idle() for name in not_listening])
-
-    async def _inspect(self) -> None:
+    async def _read_sockets_and_exits(self) -> None:
         sockets = await gather_all([read_sockets(node) for node in self.nodes.values()])
         for name, current in zip(self.nodes, sockets, strict=True):
-            self._sockets[name] = current._replace(dialed=current.dialed | self._sockets[name].dialed)
+            self._observed.sockets[name] = current._replace(dialed=current.dialed | self._observed.sockets[name].dialed)
         codes = {name: await self.containers[name].exit_code() for name in self._possible_jobs}
-        self._exit_codes = {name: code for name, code in codes.items() if code is not None}
+        self._observed.exit_codes = {name: code for name, code in codes.items() if code is not None}
 
-    async def _probe_ports(self, *, is_guess_overdue: bool) -> None:
+    async def _probe_ports(self, elapsed_s: float) -> None:
         targets = []
-        for name, ports in self._ports_to_try(is_guess_overdue):
-            open_ports = [port for port in self._sockets[name].listening if port in ports]
-            targets += [(name, port) for port in open_ports if self._results.get((name, port)) is not ProbeResult.WORKS]
+        for group in self._groups:
+            for name, ports in self._ports_to_try(group, elapsed_s).items():
+                open_ports = [port for port in self._observed.sockets[name].listening if port in ports]
+                targets += [(name, port) for port in open_ports if not self._observed.works(name, port)]
         results = await asyncio.gather(*(self.probe(self._with_client_port(name, port)) for name, port in targets))
-        self._results.update(zip(targets, results, strict=True))
+        self._observed.probe_results.update(zip(targets, results, strict=True))
 
-    def _ports_to_try(self, is_guess_overdue: bool) -> Iterator[tuple[str, list[int]]]:
-        """Yields nodes with their ports: at first only the guessed one, and later all if the client keeps failing."""
-        working_nodes = set(self._working_ports())
-        for group in self._groups.values():
-            needs_other_port = self._is_failing(group) or not working_nodes
-            if is_guess_overdue and needs_other_port:
-                yield from ((name, self._ranked_ports(name)) for name in group)
-            elif working_nodes.isdisjoint(group):
-                yield from ((name, [self._guessed_ports[name]]) for name in group if name in self._guessed_ports)
+    def _ports_to_try(self, group: Sequence[str], elapsed_s: float) -> dict[str, list[int]]:
+        working_nodes = set(self._observed.working_ports())
+        guess_timeout_s = TIMEOUT_S if self._is_guess_weak or working_nodes else LONG_TIMEOUT_S
+        needs_other_port = self._observed.is_failing(group) or not working_nodes
+        if needs_other_port and elapsed_s > guess_timeout_s:
+            return {name: self._observed.ranked_ports(name) for name in group}
+        if working_nodes.isdisjoint(group):
+            return {name: [self._guessed_ports[name]] for name in group if name in self._guessed_ports}
+        return {}
 
     def _with_client_port(self, name: str, port: int) -> Node:
         node = self.nodes[name]
         layout = replace(node.layout, client_port=port, supporting_ports=None)
         return replace(node, port=node.resolve(name, port)[1], layout=layout)
 
-    def _finished_jobs(self) -> Iterator[str]:
-        for group in self._groups.values():
-            if all(self._exit_codes.get(name) == 0 for name in group):
-                yield from group
+    async def _has_seen_enough(self, startup: Startup, *, up_s: float, working_s: float) -> bool:
+        """Decides when to stop. Start-up ended `up_s` ago, and the client first worked somewhere `working_s` ago."""
+        observed = self._observed
+        if not observed.working_ports():
+            client_has_bug = ProbeResult.BROKEN in observed.results_on_guessed_ports().values()
+            return up_s > 2 * (TIMEOUT_S if client_has_bug else LONG_TIMEOUT_S)
+        if working_s < LONG_TIMEOUT_S and await self._is_possible_job_busy():
+            return False
+        if failing_groups := [group for group in self._groups if observed.is_failing(group)]:
+            return working_s > max(map(self._timeout_of_failing_s, failing_groups))
+        if startup.done:
+            return True
+        # A finished job or a missed node means that the stack starts again, so its start-up need not end.
+        return 0 in observed.exit_codes.values() or bool(await self._find_missed_nodes())
 
-    async def _compare_with_guess(self, jobs: Mapping[str, str]) -> None:
-        ports = self._choose_ports() or self._guess_without(jobs)
-        # Traffic proves nothing about an application, whose services may talk only under load.
-        outsiders = {} if self.project.application else await self._find_outsiders(ports)
-        outsiders |= jobs
-        missed_nodes = await self._find_missed_nodes()
-        # A server may log a probe of the wrong port as an error. After a new start, that cannot count against it.
-        tried_other_ports = any(port != self._guessed_ports.get(name) for name, port in self._results)
-        if outsiders or missed_nodes or ports != self._guessed_ports or tried_other_ports:
-            raise self._correction(ports, outsiders, missed_nodes)
+    async def _is_possible_job_busy(self) -> bool:
+        """Returns True while a possible job is at work and listens on no port. It may yet listen, or finish."""
+        running = self._possible_jobs - self._observed.exit_codes.keys()
+        not_listening = [name for name in running if not self._observed.sockets[name].listening]
+        return not all([await self.containers[name].is_idle() for name in not_listening])
 
-    def _guess_without(self, jobs: Mapping[str, str]) -> dict[str, int]:
-        return {name: port for name, port in self._guessed_ports.items() if name not in jobs}
+    def _timeout_of_failing_s(self, group: Sequence[str]) -> float:
+        name = next(name for name in group if name in self._guessed_ports)
+        listening = self._observed.sockets[name].listening
+        if not listening:
+            return LONG_TIMEOUT_S
+        is_port_plausible = self._guessed_ports[name] in (*listening, *find_ports(self.project, name).listed)
+        return LONG_TIMEOUT_S if is_port_plausible and not self._is_guess_weak else TIMEOUT_S
 
-    def _choose_ports(self) -> dict[str, int]:
-        """Returns the nodes that clients should connect to, with their ports, or none if there is no choice."""
-        if not self.candidates:
-            return {}
-        working_ports = self._working_ports()
-        ports: dict[str, int] = {}
-        for (role, _), group in self._groups.items():
-            group_ports = [working_ports[name] for name in group if name in working_ports]
-            is_guess_confirmed = group[0] in self._guessed_ports and not self._is_failing(group)
-            if is_guess_confirmed:
-                unfinished = [name for name in group if self._exit_codes.get(name) != 0]
-                ports |= {name: self._guessed_ports[name] for name in unfinished if name in self._guessed_ports}
-            elif group_ports and role in self._serving_roles():
-                ports |= {name: working_ports.get(name) or self._follower_port(group_ports[0], name) for name in group}
-        return ports
-
-    def _serving_roles(self) -> set[str]:
-        """Returns the guessed roles on which the client works, or else the largest role on which it does."""
-        roles = self.project.roles
-        if confirmed_roles := {roles[name] for name in self._working_ports() if name in self._guessed_ports}:
-            return confirmed_roles
-        sizes = Counter(roles.values())
-        working_roles = [roles[name] for name in self._working_ports()]
-        return {max(reversed(working_roles), key=lambda role: sizes[role])}  # the later one wins a tie
-
-    def _follower_port(self, port: int, name: str) -> int:
-        """Chooses the port of a node on which the client fails, given the `port` that works elsewhere in its group."""
-        listening = [each for each in self.candidates[name] if each in self._sockets[name].listening]
-        return listening[0] if listening and port not in listening else port
+    async def _find_missed_nodes(self) -> list[str]:
+        """Returns the services that were taken for outsiders, but to which nodes connect."""
+        dialed = {address for sockets in self._observed.sockets.values() for address in sockets.dialed}
+        return [name for name in self._possible_missed_nodes if await self._address(name) in dialed]
 
     async def _address(self, name: str) -> str:
         if name in self.nodes:
@@ -247,11 +215,58 @@ class Observer:
         networks = (await self.containers[name].inspect())["NetworkSettings"]["Networks"] or {}
         return str(next((network["IPAddress"] for network in networks.values()), ""))
 
+    # Step 2: compare.
+
+    async def _compare_with_guess(self) -> None:
+        jobs = dict.fromkeys(self._observed.finished_jobs(), "a job, which exited with code 0")
+        guess_without_jobs = {name: port for name, port in self._guessed_ports.items() if name not in jobs}
+        if not self._observed.working_ports():  # then only the exits of jobs prove anything
+            if jobs:
+                raise self._correction(guess_without_jobs, outsiders=jobs, missed_nodes=[])
+            return
+        chosen_ports = self._choose_ports() if self._may_choose_ports else {}
+        ports = chosen_ports or guess_without_jobs
+        # Traffic proves nothing about an application, whose services may talk only under load.
+        outsiders = jobs if self.project.application else await self._find_outsiders(ports) | jobs
+        missed_nodes = await self._find_missed_nodes()
+        # A server may log a probe of the wrong port as an error. After a new start, that cannot count against it.
+        tried_other_ports = any(port != self._guessed_ports.get(name) for name, port in self._observed.probe_results)
+        if outsiders or missed_nodes or ports != self._guessed_ports or tried_other_ports:
+            raise self._correction(ports, outsiders, missed_nodes)
+
+    def _choose_ports(self) -> dict[str, int]:
+        """Returns the nodes that clients should connect to, with their ports."""
+        working_ports = self._observed.working_ports()
+        serving_roles = self._serving_roles(list(working_ports))
+        ports: dict[str, int] = {}
+        for group in self._groups:
+            group_port = next((working_ports[name] for name in group if name in working_ports), None)
+            if group[0] in self._guessed_ports and not self._observed.is_failing(group):  # the guess was right
+                unfinished = [name for name in group if self._observed.exit_codes.get(name) != 0]
+                ports |= {name: self._guessed_ports[name] for name in unfinished if name in self._guessed_ports}
+            elif group_port and self.project.roles[group[0]] in serving_roles:  # another port works
+                ports |= {name: working_ports.get(name) or self._follower_port(group_port, name) for name in group}
+        return ports
+
+    def _serving_roles(self, working_nodes: Sequence[str]) -> set[str]:
+        """Returns the guessed roles on which the client works, or else the largest role on which it does."""
+        roles = self.project.roles
+        if confirmed_roles := {roles[name] for name in working_nodes if name in self._guessed_ports}:
+            return confirmed_roles
+        sizes = Counter(roles.values())
+        working_roles = [roles[name] for name in working_nodes]
+        return {max(reversed(working_roles), key=lambda role: sizes[role])}  # the later one wins a tie
+
+    def _follower_port(self, port: int, name: str) -> int:
+        """Chooses the port of a node on which the client fails, given the `port` that works elsewhere in its group."""
+        listening = [each for each in self.candidates[name] if each in self._observed.sockets[name].listening]
+        return listening[0] if listening and port not in listening else port
+
     async def _find_outsiders(self, serving: Mapping[str, int]) -> dict[str, str]:
         """Returns the nodes that are not part of the cluster, with the reasons."""
         reasons = {}
-        for name in sorted(self._doubtful - set(serving)):
-            sockets, others = self._sockets[name], [other for other in self.nodes if other != name]
+        for name in sorted(self._possible_outsiders - set(serving)):
+            sockets, others = self._observed.sockets[name], [other for other in self.nodes if other != name]
             if await self._is_needed(name, others):
                 continue
             if sockets.contacted.isdisjoint([await self._address(other) for other in others]):
@@ -263,19 +278,16 @@ class Observer:
     async def _is_needed(self, name: str, others: Sequence[str]) -> bool:
         """Returns True if another node has connected to this one, or may do so under load."""
         services, address = self.project.services, await self._address(name)
-        if any(address in self._sockets[other].dialed for other in others):
+        if any(address in self._observed.sockets[other].dialed for other in others):
             return True
         is_named = any(name in needs(services[other], services) for other in others)
-        has_siblings = len(self._groups[self.project.roles[name], stem(name)]) > 1
-        return bool(self._sockets[name].listening) and (is_named or has_siblings)
+        has_siblings = [name] not in self._groups
+        return bool(self._observed.sockets[name].listening) and (is_named or has_siblings)
 
     def _same_image(self, one: str, other: str) -> bool:
         return repository(self.project.services[one]) == repository(self.project.services[other])
 
-    async def _find_missed_nodes(self) -> list[str]:
-        """Returns the services that were taken for outsiders, but to which nodes connect."""
-        dialed = {address for sockets in self._sockets.values() for address in sockets.dialed}
-        return [name for name in self.project.guessed if await self._address(name) in dialed]
+    # Step 3: correct.
 
     def _correction(
         self, ports: Mapping[str, int], outsiders: Mapping[str, str], missed_nodes: Sequence[str]
@@ -307,7 +319,7 @@ class Observer:
         role = self.project.roles[name]
         alike = [other for other, its_role in self.project.roles.items() if its_role == role]
         behaviours = {(other in ports, other in outsiders) for other in alike}
-        if self.candidates and len(behaviours) > 1:  # what was taken for one role is several
+        if self._may_choose_ports and len(behaviours) > 1:  # what was taken for one role is several
             return stem(name)
         is_guessed = any(node.name == name and "role" in node.guessed for node in self.topology)
         return role if is_guessed else None

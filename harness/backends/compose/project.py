@@ -4,6 +4,9 @@
 - a supporting service, which runs but gets no faults, such as a job or a dashboard;
 - the client program, if the system under test names one;
 - left out, so that it does not run at all.
+
+A project also knows where its nodes keep data, and so which faults are possible. A *diskless* node has no volume of its
+own. That is harmless if it is *stateless*, like a web server, but not if it is a *store*, like a database.
 """
 
 from __future__ import annotations
@@ -138,28 +141,28 @@ class Project:
         self, data_directory: str | None, image_volumes: ImageVolumes = lambda name: ()
     ) -> dict[str, str]:
         """Returns the reason for each field of `Capabilities` that this project cannot offer."""
-        reasons = {
+
+        def because_of(node: str, *capabilities: str) -> dict[str, str]:
+            reason = f"the data directory of {node} is unknown; list it under the service's 'volumes'"
+            if image_volumes(node) is None:
+                reason += ", or run once without this fault, so that the image is here and its VOLUME can be read"
+            return dict.fromkeys(capabilities, reason)
+
+        always = {
             "limits": "resource limits cannot be verified from outside the service's container",
             "replacements": "the compose file fixes each node's configuration",
         }
         diskless = self.diskless_nodes(data_directory, image_volumes)
-        for capability, node in self._capabilities_ruled_out_by(diskless).items():
-            reason = f"the data directory of {node} is unknown; list it under the service's 'volumes'"
-            if image_volumes(node) is None:
-                reason += ", or run once without this fault, so that the image is here and its VOLUME can be read"
-            reasons[capability] = reason
-        return reasons
-
-    def _capabilities_ruled_out_by(self, diskless: Sequence[str]) -> dict[str, str]:
-        """Maps each capability that the `diskless` nodes rule out to one node that is to blame."""
         if len(diskless) == len(self.nodes):
-            return dict.fromkeys(("power", "disks", "upgrades"), diskless[0])
-        stateful = [name for name in diskless if not self.is_stateless(name)]
+            return always | because_of(diskless[0], "power", "disks", "upgrades")
+        diskless_stores = [name for name in diskless if not self.is_stateless(name)]
         role_sizes = Counter(self.roles.values())
-        for name in stateful:
+        for name in diskless_stores:
             if role_sizes[self.roles[name]] > 1:  # disk faults can skip a node, but not a replica of the data
-                return dict.fromkeys(("power", "disks", "upgrades"), name)
-        return {"upgrades": stateful[0]} if stateful else {}  # an upgrade's new container would lack the data
+                return always | because_of(name, "power", "disks", "upgrades")
+        if diskless_stores:  # an upgrade's new container would lack the data
+            return always | because_of(diskless_stores[0], "upgrades")
+        return always
 
 
 def read_project(
@@ -208,99 +211,18 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
     selectors, excluded = parse_selection(nodes)
     file = parse_file(path, config)
     choice = _NodeChoice(file, selectors, excluded)
-    choice.check()
-    running = _without(file.services, choice.why_left_out)
-    _check_order(path, running)
     return Project(
         path,
-        running,
+        choice.running,
         tuple(choice.nodes),
         tuple(unset_variables),
         roles=choice.roles(),
         selected=choice.selectors,
         excluded=tuple(excluded),
         others=choice.why_not_nodes(),
-        subnet=plan_subnet(path, config, running),
-        application=Stack(running) if file.is_application else None,
+        subnet=plan_subnet(path, config, choice.running),
+        application=Stack(choice.running) if file.is_application else None,
     )
-
-
-class _NodeChoice:
-    """Chooses the nodes: the services that `--services` selects, or else all enabled ones except the outsiders.
-
-    An *outsider*, such as a job or a tool, runs without faults. A service is *left out* if the user has *disabled* it,
-    or if it has a *problem*, such as an unsupported key. A problem is an error only if a node needs the service."""
-
-    def __init__(self, file: ComposeFile, selectors: Sequence[Selector], excluded: Sequence[str]) -> None:
-        self._file = file
-        self._why_disabled = {name: "left out, 0 replicas" for name, replicas in file.replicas.items() if not replicas}
-        for name in excluded:
-            self._why_disabled |= dict.fromkeys(file.members(name), "left out by --services")
-        self._enabled = _without(file.services, self._why_disabled)
-        self.why_left_out = {name: f"left out, because {problem}" for name, problem in file.problems.items()}
-        self.why_left_out |= self._why_disabled
-
-        self.selectors = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
-        self._why_outsider = self._find_outsiders()
-        if selectors:
-            self.nodes = list(self.selectors)
-        else:
-            self.nodes = [name for name in self._enabled if name not in self._why_outsider]
-
-    def _find_outsiders(self) -> dict[str, str]:
-        if self._file.is_application:
-            guesses = Stack(self._enabled).outsiders(self._file.problems)
-        else:
-            guesses = find_outsiders(self._enabled, self._file.roles)
-        return settle_outsiders(self._enabled, guesses)
-
-    def check(self) -> None:
-        """Raises BadInput unless the nodes, and all services that they need, can run."""
-        file = self._file
-        if not file.replicas:
-            raise BadInput(f"The compose file {file.path} has no services.")
-        if not self.nodes:
-            raise BadInput(f"The compose file {file.path} has no services to run.")
-        for name in self.nodes:
-            if owner := file.services[name].network_of:
-                raise BadInput(f"Service {name} shares the network of {owner}, so it cannot be a node of its own.")
-            if file.services[name].offline:
-                raise BadInput(f"Service {name} has no network, so it cannot be a node.")
-            if name in self._why_disabled:
-                raise BadInput(f"--services both selects {name} and leaves it out.")
-        for name in _with_dependencies(self.nodes, self._enabled):
-            if name in file.problems:
-                raise BadInput(self._describe_problem(name))
-
-    def _describe_problem(self, name: str) -> str:
-        file = self._file
-        problem = f"Service {name} in {file.path}: {file.problems[name]}."
-        for node in self.nodes:
-            if name in file.services[node].depends_on:
-                return f"{problem} It is not left out, because {node} depends on it."
-        is_alone_in_role = [name] in file.roles.values()
-        if name not in self.selectors and is_alone_in_role and len(file.services) > 1:
-            return f"{problem} If the cluster works without it, add --services=-{name}."
-        return problem
-
-    def why_not_nodes(self) -> dict[str, str]:
-        """Returns every service that is not a node, with the reason."""
-        reasons = dict(self.why_left_out)
-        for name in sorted(set(self._file.services).difference(self.nodes, self.why_left_out)):
-            network_owner = self._file.services[name].network_of
-            if network_owner in self.why_left_out:
-                reasons[name] = f"left out with {network_owner}"
-            elif self.selectors and not network_owner:  # a service that shares a network could not have been selected
-                reasons[name] = "not in --services"
-            else:
-                reasons[name] = self._why_outsider[name]
-        return reasons
-
-    def roles(self) -> dict[str, str]:
-        """Returns the role of each node. A role in `--services` overrides the inferred one."""
-        role_of = {name: role for role, names in self._file.roles.items() for name in names}
-        role_of |= {name: entry.role for name, entry in self.selectors.items() if entry.role}
-        return {name: role_of[name] for name in self.nodes}
 
 
 def _without(services: Mapping[str, Service], left_out: Collection[str]) -> dict[str, Service]:
@@ -320,6 +242,85 @@ def _with_dependencies(nodes: Sequence[str], services: Mapping[str, Service]) ->
         if name in services:
             needed += sorted(needs(services[name], services) - set(needed))
     return needed
+
+
+class _NodeChoice:
+    """Narrows the services of a file down to those that run, and to the nodes among them. Raises BadInput."""
+
+    def __init__(self, file: ComposeFile, selectors: Sequence[Selector], excluded: Sequence[str]) -> None:
+        self._file = file
+
+        # 1. Leave out what the user has disabled.
+        disabled = {name: "left out, 0 replicas" for name, replicas in file.replicas.items() if not replicas}
+        for name in excluded:
+            disabled |= dict.fromkeys(file.members(name), "left out by --services")
+        enabled = _without(file.services, disabled)
+
+        # 2. The nodes are what --services selects, or else all but the *outsiders*, such as jobs and tools.
+        self.selectors = {name: entry._replace(name=name) for entry in selectors for name in file.members(entry.name)}
+        self._why_outsider = self._find_outsiders(enabled)
+        self.nodes = list(self.selectors) if selectors else [name for name in enabled if name not in self._why_outsider]
+        self._check_nodes(disabled)
+
+        # 3. A service with a *problem*, such as an unsupported key, is an error if a node needs it, or else left out.
+        for name in _with_dependencies(self.nodes, enabled):
+            if name in file.problems:
+                raise BadInput(self._describe_problem(name))
+        unsupported = {name: f"left out, because {problem}" for name, problem in file.problems.items()}
+        self._why_left_out = unsupported | disabled
+        self.running = _without(file.services, self._why_left_out)
+        _check_order(file.path, self.running)
+
+    def _find_outsiders(self, enabled: Mapping[str, Service]) -> dict[str, str]:
+        if self._file.is_application:
+            guesses = Stack(enabled).outsiders(self._file.problems)
+        else:
+            guesses = find_outsiders(enabled, self._file.roles)
+        return settle_outsiders(enabled, guesses)
+
+    def _check_nodes(self, disabled: Collection[str]) -> None:
+        file = self._file
+        if not file.replicas:
+            raise BadInput(f"The compose file {file.path} has no services.")
+        if not self.nodes:
+            raise BadInput(f"The compose file {file.path} has no services to run.")
+        for name in self.nodes:
+            if owner := file.services[name].network_of:
+                raise BadInput(f"Service {name} shares the network of {owner}, so it cannot be a node of its own.")
+            if file.services[name].offline:
+                raise BadInput(f"Service {name} has no network, so it cannot be a node.")
+            if name in disabled:
+                raise BadInput(f"--services both selects {name} and leaves it out.")
+
+    def _describe_problem(self, name: str) -> str:
+        file = self._file
+        problem = f"Service {name} in {file.path}: {file.problems[name]}."
+        for node in self.nodes:
+            if name in file.services[node].depends_on:
+                return f"{problem} It is not left out, because {node} depends on it."
+        is_alone_in_role = [name] in file.roles.values()
+        if name not in self.selectors and is_alone_in_role and len(file.services) > 1:
+            return f"{problem} If the cluster works without it, add --services=-{name}."
+        return problem
+
+    def why_not_nodes(self) -> dict[str, str]:
+        """Returns every service that is not a node, with the reason."""
+        reasons = dict(self._why_left_out)
+        for name in sorted(set(self._file.services).difference(self.nodes, self._why_left_out)):
+            network_owner = self._file.services[name].network_of
+            if network_owner in self._why_left_out:
+                reasons[name] = f"left out with {network_owner}"
+            elif self.selectors and not network_owner:  # a service that shares a network could not have been selected
+                reasons[name] = "not in --services"
+            else:
+                reasons[name] = self._why_outsider[name]
+        return reasons
+
+    def roles(self) -> dict[str, str]:
+        """Returns the role of each node. A role in `--services` overrides the inferred one."""
+        role_of = {name: role for role, names in self._file.roles.items() for name in names}
+        role_of |= {name: entry.role for name, entry in self.selectors.items() if entry.role}
+        return {name: role_of[name] for name in self.nodes}
 
 
 def _check_order(path: str, services: Mapping[str, Service]) -> None:

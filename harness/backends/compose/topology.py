@@ -1,43 +1,148 @@
 """Decides which nodes of a compose project serve clients, and on which ports.
 
-`--services` counts most, then the ports that the system under test has `declared`, and then what the file suggests:
-well-known software (software.py), its ports (ports.py), and who needs whom. Whatever remains uncertain is recorded in a
-node's `guessed`, so that the run can check it.
+1. Collect what the file says about each role. A port is *listed* under `ports` or `expose`, *configured* in a setting,
+   or the *default* of well-known software. Those that are not *internal* (for peers or metrics) are *candidates*.
+2. Choose the nodes that serve clients.
+3. Choose each node's client port.
+4. Describe each node. What remains uncertain is recorded in its `guessed`, so that the run can check it.
+
+In steps 2 and 3, the entries of `--services` (`project.selected`) count most, then the ports that the system under test
+has `declared`, and then the file. Given ZooKeeper and Kafka, clients connect to Kafka, which ranks higher. If the
+system declares port 2181, they connect to ZooKeeper.
 """
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
-from enum import IntEnum
+from dataclasses import replace
 from typing import NamedTuple
 
 from raftstorm.harness.backends.compose.ports import Ports, find_ports
 from raftstorm.harness.backends.compose.project import Project
 from raftstorm.harness.backends.compose.roles import needs, stem
-from raftstorm.harness.backends.compose.software import Software, Tier, identify, repository
+from raftstorm.harness.backends.compose.service_definition import Service
+from raftstorm.harness.backends.compose.software import Tier, identify, repository
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
 from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
 
 
 def infer_topology(project: Project, declared: DeclaredPorts) -> Topology:
     """Describes the nodes. If neither the file nor the system names a node's client port, the node gets none."""
-    ports = {}
-    members: dict[str, list[str]] = {}
-    for name in project.nodes:
-        in_file = find_ports(project, name)
-        ports[name] = replace(in_file, internal=in_file.internal | set(declared.peer))
-        members.setdefault(project.roles[name], []).append(name)
-    layout = _Layout(project, members, ports)
-    serving = _serving_nodes(layout, declared.client)
-    return Topology([_describe_node(layout, name, declared, serving) for name in project.roles])
+    role_names = dict.fromkeys(project.roles[name] for name in project.nodes)
+    roles = {name: _Role(project, name, declared.peer) for name in role_names}
+    serving = _serving_nodes(project, list(roles.values()), declared.client)
+    nodes = [_describe_node(project, name, roles[role], declared, serving) for name, role in project.roles.items()]
+    return Topology(nodes)
+
+
+# Step 1: what the file says about each role.
+
+
+class _Role:
+    def __init__(self, project: Project, name: str, peer_ports: Sequence[int]) -> None:
+        self.name = name
+        self.nodes = [node for node in project.nodes if project.roles[node] == name]
+        self.services = [project.services[node] for node in self.nodes]
+        self.software = identify(self.services[0])
+        self.is_well_known = bool(self.software.name)
+        self.tier = self._corrected_tier([project.services[node] for node in project.nodes])
+        """How likely the role is to serve clients: TOOL < INTERNAL < PROXY < UNKNOWN < BACKING < STORE < FRONT."""
+        self.ports: dict[str, Ports] = {}
+        for node in self.nodes:
+            in_file = find_ports(project, node)
+            self.ports[node] = replace(in_file, internal=in_file.internal | set(peer_ports))
+        self.best_port = next((ports.candidates[0] for ports in self.ports.values() if ports.candidates), None)
+
+    def _corrected_tier(self, all_nodes: Sequence[Service]) -> Tier:
+        """Returns the tier of the role's software, corrected by how many nodes run it."""
+        tier = min(identify(service).tier for service in self.services)
+        if tier == Tier.BACKING and len(self.nodes) == 1:  # a single etcd, for example, only supports another system
+            return Tier.INTERNAL
+        nodes_with_image = sum(repository(node) == repository(self.services[0]) for node in all_nodes)
+        if len(self.nodes) > 1 or nodes_with_image > 1:  # unknown software with replicas is probably a store
+            return Tier.STORE if tier == Tier.UNKNOWN else tier
+        if tier == Tier.STORE and sum(identify(node) == self.software for node in all_nodes) > 2:
+            return Tier.UNKNOWN  # a lone image, such as kafka-producer, that is named after the cluster's software
+        return tier
+
+    def lists(self, port: int) -> bool:
+        return any(port in ports.listed for ports in self.ports.values())
+
+    def may_listen_on(self, port: int) -> bool:
+        return any(_may_listen_on(port, ports) for ports in self.ports.values())
+
+
+def _may_listen_on(port: int, ports: Ports) -> bool:
+    return port in (*ports.listed, *ports.configured, ports.default)
+
+
+def _nodes_of(roles: Sequence[_Role]) -> list[str]:
+    return [node for role in roles for node in role.nodes]
+
+
+# Step 2: the nodes that serve clients.
 
 
 class _Serving(NamedTuple):
-    """The nodes that clients connect to."""
-
     nodes: list[str]
     is_certain: bool
+
+
+def _serving_nodes(project: Project, roles: Sequence[_Role], declared: Sequence[int]) -> _Serving:
+    if marked_by_user := [name for name, entry in project.selected.items() if entry.clients]:
+        return _Serving(marked_by_user, is_certain=True)
+    if len(roles) == 1:
+        return _Serving(roles[0].nodes, is_certain=True)
+
+    # The first declared port that occurs in the file narrows the choice to the roles that have it.
+    for port in declared:
+        possible_roles = [role for role in roles if role.may_listen_on(port)]
+        likely_roles = [role for role in possible_roles if role.lists(port) and role.tier > Tier.INTERNAL]
+        if len(possible_roles) == 1:
+            return _Serving(possible_roles[0].nodes, is_certain=bool(likely_roles))
+        if likely_roles and project.selected:
+            return _Serving(_nodes_of(likely_roles), is_certain=False)
+        if possible_roles:
+            return _choose_by_rank(project, possible_roles, declared)
+
+    # A declared port that does not occur in the file rules out well-known software, whose default port would.
+    unknown_roles = [role for role in roles if not role.is_well_known]
+    if declared and project.selected and unknown_roles:
+        return _Serving(_nodes_of(unknown_roles), is_certain=False)
+    return _choose_by_rank(project, roles, declared)
+
+
+def _choose_by_rank(project: Project, roles: Sequence[_Role], declared: Sequence[int]) -> _Serving:
+    """Chooses an application's entry point, or else the best-ranked role and those that tie with it."""
+    entry_point = project.application.client_service(_nodes_of(roles)) if project.application else None
+    if entry_point is not None:
+        service, is_only_plausible = entry_point
+        [nodes] = [role.nodes for role in roles if service in role.nodes]
+        return _Serving(nodes, is_certain=is_only_plausible and not declared)
+
+    ranks = {role: _rank(project, role, declared) for role in roles}
+    winner = max(roles, key=lambda role: (ranks[role], len(role.nodes)))
+    tied = [role for role in roles if ranks[role] == ranks[winner] and role.best_port == winner.best_port]
+    uses_default_port = winner.best_port is not None and winner.software.port in (declared or [winner.best_port])
+    has_rival = any(role.tier >= winner.tier or _is_users_api(role) for role in roles if role is not winner)
+    return _Serving(_nodes_of(tied), is_certain=uses_default_port and not has_rival)
+
+
+def _rank(project: Project, role: _Role, declared: Sequence[int]) -> tuple[int, ...]:
+    """Returns the reasons to think that a role serves clients, strongest first, as a sort key."""
+    has_port = bool(declared or role.best_port)
+    lists_client_port = any(set(ports.listed) - ports.internal for ports in role.ports.values())
+    is_published = any(service.published for service in role.services)
+    other_nodes = [project.services[name] for name in project.nodes if name not in role.nodes]
+    has_no_callers = all(needs(node, project.services).isdisjoint(role.nodes) for node in other_nodes)
+    return role.tier > Tier.INTERNAL, has_port, role.tier, lists_client_port, is_published, has_no_callers
+
+
+def _is_users_api(role: _Role) -> bool:
+    return any(service.build and service.published and not identify(service).name for service in role.services)
+
+
+# Step 3: each node's client port.
 
 
 class _ClientPort(NamedTuple):
@@ -45,144 +150,53 @@ class _ClientPort(NamedTuple):
     is_certain: bool
 
 
-class _Evidence(IntEnum):
-    """How clearly the file says that a node listens on a port."""
+def _client_port(project: Project, name: str, role: _Role, serves: bool, declared: Sequence[int]) -> _ClientPort:
+    selected_ports = {node: entry.port for node, entry in project.selected.items() if entry.port}
+    if name in selected_ports:
+        return _ClientPort(selected_ports[name], is_certain=True)
 
-    NONE = 0
-    IMPLIED = 1  # by a setting, or as the software's default
-    LISTED = 2  # under `ports` or `expose`
+    requested = list(declared)
+    if not serves:  # the node is polled, preferably at the port that --services gives the others of its role
+        requested = [selected_ports[node] for node in role.nodes if node in selected_ports] + requested
+    node_ports = role.ports[name]
+    if requested:
+        if listed := [port for port in requested if port in node_ports.listed]:
+            return _ClientPort(listed[0], is_certain=True)
+        if requested[0] in node_ports.configured:
+            return _ClientPort(requested[0], is_certain=True)
+        port = _counterpart(requested[0], node_ports, role) or requested[0]
+        return _ClientPort(port, is_certain=port in requested)
 
-
-def _evidence(ports: Ports, port: int) -> _Evidence:
-    if port in ports.listed:
-        return _Evidence.LISTED
-    return _Evidence.IMPLIED if port in ports.configured or port == ports.default else _Evidence.NONE
-
-
-class _Rank(NamedTuple):
-    """A sort key for roles. The greatest is the likeliest to serve clients."""
-
-    is_not_internal: bool
-    has_port: bool
-    tier: Tier
-    lists_client_port: bool
-    is_published: bool
-    is_not_needed_by_others: bool
-
-
-@dataclass(frozen=True)
-class _Layout:
-    """What the file says about each role. `members` is by role, and `ports` by node."""
-
-    project: Project
-    members: Mapping[str, list[str]]
-    ports: Mapping[str, Ports]
-
-    def tier(self, role: str) -> Tier:
-        """Returns how likely a role's software is to serve clients, corrected by how many nodes run it."""
-        members = [self.project.services[name] for name in self.members[role]]
-        nodes = [self.project.services[name] for name in self.project.nodes]
-        tier = min(identify(member).tier for member in members)
-        if tier == Tier.BACKING and len(members) == 1:  # a single etcd, for example, only supports another system
-            return Tier.INTERNAL
-        is_replicated = len(members) > 1 or sum(repository(node) == repository(members[0]) for node in nodes) > 1
-        if is_replicated:
-            return Tier.STORE if tier == Tier.UNKNOWN else tier
-        if tier == Tier.STORE and sum(identify(node) == self.software(role) for node in nodes) > 2:
-            return Tier.UNKNOWN  # a lone image, such as kafka-producer, that is named after the cluster's software
-        return tier
-
-    def nodes_of(self, roles: Sequence[str]) -> list[str]:
-        return [name for role in roles for name in self.members[role]]
-
-    def software(self, role: str) -> Software:
-        return identify(self.project.services[self.members[role][0]])
-
-    def best_port(self, role: str) -> int | None:
-        return next((port for name in self.members[role] for port in self.ports[name].candidates), None)
-
-    def evidence(self, role: str, port: int) -> _Evidence:
-        """Returns the strongest evidence that a member of the role listens on a port."""
-        return max(_evidence(self.ports[name], port) for name in self.members[role])
-
-    def rank(self, role: str, has_declared_port: bool) -> _Rank:
-        members, services = self.members[role], self.project.services
-        others = [services[name] for name in self.project.nodes if name not in members]
-        return _Rank(
-            is_not_internal=self.tier(role) > Tier.INTERNAL,
-            has_port=has_declared_port or bool(self.best_port(role)),
-            tier=self.tier(role),
-            lists_client_port=any(set(self.ports[name].listed) - self.ports[name].internal for name in members),
-            is_published=any(services[name].published for name in members),
-            is_not_needed_by_others=all(needs(other, services).isdisjoint(members) for other in others),
-        )
+    for ports in (node_ports, *role.ports.values()):  # a node without candidates takes those of another replica
+        if ports.candidates:
+            port = ports.candidates[0]
+            return _ClientPort(port, is_certain=port in (*ports.listed, ports.default) and not ports.ambiguous)
+    return _ClientPort(None, is_certain=False)
 
 
-def _serving_nodes(layout: _Layout, declared: Sequence[int]) -> _Serving:
-    if selected := [name for name, entry in layout.project.selected.items() if entry.clients]:
-        return _Serving(selected, is_certain=True)
-    roles = list(layout.members)
-    if len(roles) == 1:
-        return _Serving(layout.nodes_of(roles), is_certain=True)
-    for port in declared:
-        if roles_with_port := [role for role in roles if layout.evidence(role, port) != _Evidence.NONE]:
-            return _choose_by_port(layout, roles_with_port, port, declared)
-    if declared and layout.project.selected:  # the file has none of these ports, which rules out well-known software
-        unknown_roles = [role for role in roles if not layout.software(role).name]
-        if unknown_roles:
-            return _Serving(layout.nodes_of(unknown_roles), is_certain=False)
-    return _choose_by_rank(layout, roles, declared)
+def _counterpart(port: int, node_ports: Ports, role: _Role) -> int | None:
+    """Returns what a node has in place of a sibling's port, such as 7002 for 7001, if the ports differ by node."""
+    for sibling in role.ports.values():
+        for candidate in node_ports.candidates:
+            is_comparable = port in sibling.configured or (port in sibling.listed and candidate in node_ports.listed)
+            if is_comparable and not _may_listen_on(candidate, sibling):
+                return candidate
+    return None
 
 
-def _choose_by_port(layout: _Layout, roles: Sequence[str], port: int, declared: Sequence[int]) -> _Serving:
-    """Chooses among roles that all seem to listen on `port`, one of the declared ports."""
-    listing_roles = [role for role in roles if layout.evidence(role, port) == _Evidence.LISTED]
-    likely_roles = [role for role in listing_roles if layout.tier(role) > Tier.INTERNAL]
-    if len(roles) == 1:
-        return _Serving(layout.nodes_of(roles), is_certain=bool(likely_roles))
-    if layout.project.selected and likely_roles:
-        return _Serving(layout.nodes_of(likely_roles), is_certain=False)
-    return _choose_by_rank(layout, roles, declared)
+# Step 4: each node's description.
 
 
-def _choose_by_rank(layout: _Layout, roles: Sequence[str], declared: Sequence[int]) -> _Serving:
-    """Chooses an application's entry point, or else the best-ranked role and those that tie with it."""
-    project = layout.project
-    entry_point = project.application.client_service(layout.nodes_of(roles)) if project.application else None
-    if entry_point is not None:
-        service, is_only_plausible = entry_point
-        return _Serving(layout.members[project.roles[service]], is_certain=is_only_plausible and not declared)
-    ranks = {role: layout.rank(role, bool(declared)) for role in roles}
-    best = max(roles, key=lambda role: (ranks[role], len(layout.members[role])))
-    tied = [role for role in roles if ranks[role] == ranks[best] and layout.best_port(role) == layout.best_port(best)]
-    has_rival = any(_is_rival(layout, role, best) for role in roles if role != best)
-    return _Serving(layout.nodes_of(tied), is_certain=_uses_default_port(layout, best, declared) and not has_rival)
-
-
-def _is_rival(layout: _Layout, role: str, best: str) -> bool:
-    """Returns True if clients might call `role` instead: it has no lower tier, or seems to be the user's own API."""
-    if layout.tier(role) >= layout.tier(best):
-        return True
-    services = [layout.project.services[name] for name in layout.members[role]]
-    return any(service.build and service.published and not identify(service).name for service in services)
-
-
-def _uses_default_port(layout: _Layout, role: str, declared: Sequence[int]) -> bool:
-    """Returns True if a role runs a well-known server, and clients would connect to that server's default port."""
-    port = layout.best_port(role)
-    return port is not None and layout.software(role).port in (declared or [port])
-
-
-def _describe_node(layout: _Layout, name: str, declared: DeclaredPorts, serving: _Serving) -> TopologyNode:
-    project = layout.project
-    role = project.roles[name]
+def _describe_node(
+    project: Project, name: str, role: _Role, declared: DeclaredPorts, serving: _Serving
+) -> TopologyNode:
     serves = name in serving.nodes
-    port, is_port_certain = _node_port(layout, name, serves, declared.client)
+    port, is_port_certain = _client_port(project, name, role, serves, declared.client)
     # Even without clients of its own, the node's status is polled through the client port of its role.
-    role_serves = any(member in serving.nodes for member in layout.members[role])
+    role_serves = any(node in serving.nodes for node in role.nodes)
     client_ports = [port, *declared.client] if role_serves and port else []
     is_guessed = {
-        "role": not _is_role_certain(layout, name),
+        "role": not _is_role_certain(project, name, role),
         "clients": serves and not serving.is_certain,
         "faults": not serves and _may_be_outside_application(project, name),
         "port": serves and not is_port_certain,
@@ -191,27 +205,23 @@ def _describe_node(layout: _Layout, name: str, declared: DeclaredPorts, serving:
     called_roles = {project.roles[other] for other in needed if other in project.roles}
     return TopologyNode(
         name,
-        role,
+        role.name,
         serves,
         tuple(dict.fromkeys(client_ports)),
         declared.peer,
         guessed=tuple(aspect for aspect in is_guessed if is_guessed[aspect]),
         sidecars=tuple(service.name for service in project.services.values() if service.network_of == name),
-        calls=tuple(sorted(called_roles - {role})),
+        calls=tuple(sorted(called_roles - {role.name})),
         stateless=project.is_stateless(name),
     )
 
 
-def _is_role_certain(layout: _Layout, name: str) -> bool:
-    """Returns True if `--services` gives the role, or its members share a numbered name or a well-known image."""
-    project = layout.project
+def _is_role_certain(project: Project, name: str, role: _Role) -> bool:
     if name in project.selected and project.selected[name].role:
         return True
-    role = project.roles[name]
-    if len({stem(member) for member in layout.members[role]}) == 1:
-        return True
-    images = {repository(project.services[member]) for member in layout.members[role]}
-    return len(images) == 1 and bool(layout.software(role).port)
+    differ_only_in_number = len({stem(node) for node in role.nodes}) == 1
+    share_image = len({repository(service) for service in role.services}) == 1
+    return differ_only_in_number or (share_image and bool(role.software.port))
 
 
 def _may_be_outside_application(project: Project, name: str) -> bool:
@@ -220,46 +230,7 @@ def _may_be_outside_application(project: Project, name: str) -> bool:
     return not project.application.surely_belongs(name)
 
 
-def _node_port(layout: _Layout, name: str, serves: bool, declared: Sequence[int]) -> _ClientPort:
-    selected_ports = {node: entry.port for node, entry in layout.project.selected.items() if entry.port}
-    if name in selected_ports:
-        return _ClientPort(selected_ports[name], is_certain=True)
-    members = layout.members[layout.project.roles[name]]
-    requested = list(declared)
-    if not serves:  # the node is polled, preferably at the port that --services gives the others of its role
-        requested = [selected_ports[member] for member in members if member in selected_ports] + requested
-    siblings = [layout.ports[member] for member in members]
-    if requested:
-        return _match_requested_port(requested, layout.ports[name], siblings)
-    return _first_candidate([layout.ports[name], *siblings])
-
-
-def _first_candidate(ports_of_nodes: Sequence[Ports]) -> _ClientPort:
-    for ports in ports_of_nodes:
-        if ports.candidates:
-            best = ports.candidates[0]
-            is_confirmed = best in ports.listed or best == ports.default
-            return _ClientPort(best, is_certain=is_confirmed and not ports.ambiguous)
-    return _ClientPort(None, is_certain=False)
-
-
-def _match_requested_port(requested: Sequence[int], own: Ports, siblings: Sequence[Ports]) -> _ClientPort:
-    if listed := [port for port in requested if port in own.listed]:
-        return _ClientPort(listed[0], is_certain=True)
-    if requested[0] in own.configured:
-        return _ClientPort(requested[0], is_certain=True)
-    port = _counterpart(requested[0], own, siblings) or requested[0]
-    return _ClientPort(port, is_certain=port in requested)
-
-
-def _counterpart(port: int, own: Ports, siblings: Sequence[Ports]) -> int | None:
-    """Returns what a node has in place of a sibling's port, such as 7002 for 7001, if the ports differ by node."""
-    for sibling in siblings:
-        for candidate in own.candidates:
-            is_comparable = port in sibling.configured or (port in sibling.listed and candidate in own.listed)
-            if is_comparable and _evidence(sibling, candidate) == _Evidence.NONE:
-                return candidate
-    return None
+# Checking the guesses of a topology, and recording the result.
 
 
 def doubtful_nodes(project: Project, topology: Topology) -> set[str]:

@@ -1,17 +1,14 @@
-"""Replaces the volumes of a compose project with storage that belongs to the run.
+"""Replaces the volumes of a compose project, so that no container can write to anything that existed before the run.
 
-The invariant is that no container can write to anything that existed before the run:
+A `Volume` is an entry of the compose file, and a `Mount` is what Docker gets. The cluster takes these steps in order:
 
-    named or anonymous volume     a fresh volume, initialised from the image as usual
-    read-only bind mount          mounted read-only, unless another service writes to the same path
-    the same with `z` or `Z`      a copy, because relabelling the original could lock the user's own containers out
-    writable bind of a directory  a fresh volume with a copy of the directory (empty for the system's data directory)
-    writable bind of a file       a copy inside the container
-    a bind inside a writable one  that part of the outer one's copy, unless it is a data directory
-
-To *seed* a volume is to give it its first content, through a container that is created but never started. For power and
-disk faults, a node's volumes are then copied to its FUSE disk, and its containers mount them from there. That is done
-by the node's *holder*, the container of raftstorm's own that keeps its network namespace and its disk.
+1. Choose the storage of each volume. For example, ./app:/app becomes a fresh volume with a copy of ./app, and
+   ./app/logs:/logs a part of that copy. The system's data directory starts empty instead.
+2. For power and disk faults, reserve a place for each node's data on its FUSE disk.
+3. *Seed* the fresh volumes: give them their first content, through a container that is never started. The node's
+   *holder*, the container that keeps its FUSE disk, then copies the data there with `COPY_TO_DISK`.
+4. Mount each volume from where steps 2 and 3 have put it.
+5. Copy single files into the container.
 """
 
 from __future__ import annotations
@@ -22,6 +19,7 @@ import tarfile
 import tempfile
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import Enum, auto
 from pathlib import Path
 from typing import Final
 
@@ -88,10 +86,22 @@ class _BindTree:
         return root is not None and root.source == outer.source
 
 
-class Volumes:
-    """The volumes of one compose run. `resource_name` turns a short name into one that is unique to the run.
+class _Storage(Enum):
+    """What a container gets in place of a mount."""
 
-    `move_to_disk` and `copy_directories` record where the data is, so they must be called before `mounts`."""
+    FRESH_VOLUME = auto()
+    PART_OF_COPY = auto()
+    """A path inside the fresh volume that replaces an enclosing directory."""
+    FILE_COPY = auto()
+    """No mount, but a file in the container itself."""
+    READ_ONLY_BIND = auto()
+    """The original, or the fresh volume of another mount with the same host path."""
+
+
+class Volumes:
+    """The volumes of one compose run. Every `name` is that of a service.
+
+    `resource_name` turns a short name into one that is unique to the run."""
 
     def __init__(
         self,
@@ -116,8 +126,8 @@ class Volumes:
         """By `_storage_key`, where the engine keeps what `copy_directories` has copied."""
         self._fresh_volumes: dict[str, _FreshVolume] = {}
         """By `_storage_key`, the fresh volume that replaces a mount."""
-        for name, volumes in self._by_service.items():
-            for volume in filter(self._gets_fresh_volume, volumes):
+        for name in project.services:
+            for volume in self._stored_as(_Storage.FRESH_VOLUME, name):
                 fresh = _FreshVolume(resource_name(f"volume-{len(self._fresh_volumes)}"), name)
                 self._fresh_volumes.setdefault(_storage_key(name, volume), fresh)
 
@@ -131,77 +141,39 @@ class Volumes:
             binds += filter(self._project.holds_node_data, self._binds_of(self._project.nodes))
         return {bind.source for bind in binds}
 
-    def _gets_fresh_volume(self, volume: Volume) -> bool:
-        if volume.kind != "bind":
-            return volume.kind == "volume"
-        is_missing = not os.path.exists(volume.source)
-        is_copied_directory = os.path.isdir(volume.source) and volume.copied
-        return (is_missing or is_copied_directory) and not self._bind_tree.enclosing_root(volume)
+    # Step 1: choose the storage.
 
-    def _copies_directory(self, volume: Volume) -> bool:
+    def _storage(self, name: str, volume: Volume) -> _Storage:
+        if volume.kind == "volume":
+            return _Storage.FRESH_VOLUME
+        if volume.kind == "inline":  # a config or secret whose text is in the compose file
+            return _Storage.FILE_COPY
+        # The rest are bind mounts.
+        if self._bind_tree.enclosing_root(volume):
+            return _Storage.PART_OF_COPY
+        if not os.path.exists(volume.source):
+            return _Storage.FRESH_VOLUME
+        if volume.copied:  # it is writable, or has `z` or `Z`, whose relabelling could lock other containers out
+            if os.path.isdir(volume.source):
+                return _Storage.FRESH_VOLUME
+            if os.path.isfile(volume.source) and not self._project.services[name].host_options.get("read_only"):
+                return _Storage.FILE_COPY
+        return _Storage.READ_ONLY_BIND
+
+    def _stored_as(self, storage: _Storage, name: str) -> list[Volume]:
+        return [volume for volume in self._by_service[name] if self._storage(name, volume) is storage]
+
+    def _starts_with_host_files(self, volume: Volume) -> bool:
         return volume.kind == "bind" and os.path.isdir(volume.source) and volume.target != self._data_directory
 
-    def _copies_file(self, name: str, volume: Volume) -> bool:
-        if volume.kind != "bind":
-            return volume.kind == "inline"
-        is_container_writable = not self._project.services[name].host_options.get("read_only")
-        is_separate_file = os.path.isfile(volume.source) and not self._bind_tree.enclosing_root(volume)
-        return is_separate_file and volume.copied and is_container_writable
-
-    def move_to_disk(self, node: str, disk_path: str) -> list[Mount]:
-        """Assigns a node's data volumes to its FUSE disk. Returns the mounts that `COPY_TO_DISK` needs."""
-        mounts: dict[str, Mount] = {}
-        for volume in filter(self._project.holds_node_data, self._by_service[node]):
-            key = _storage_key(node, volume)
-            if key not in mounts:
-                directory = f"{len(mounts)}-{os.path.basename(volume.target)}"
-                self._disk_paths[key] = f"{disk_path}/{directory}"
-                mounts[key] = Mount(f"{_SEED}/{directory}", self._fresh_volumes[key].name, labels=self._labels)
-        return list(mounts.values())
-
-    def needs_seeding(self, name: str) -> bool:
-        return bool(self._binds_to_fill(name))
-
-    def _binds_to_fill(self, name: str) -> list[Volume]:
-        """Returns the bind mounts whose replacements are filled through this service's container, each once."""
-        binds = {bind.source: bind for bind in self._binds_of([name]) if self._gets_fresh_volume(bind)}
-        return [bind for bind in binds.values() if self._fresh_volumes[_storage_key(name, bind)].filled_by == name]
-
-    def seed_mounts(self, name: str) -> list[Mount]:
-        """Returns the mounts of the container that seeds a service's volumes."""
-        outermost = [volume for volume in self._mounted_volumes(name) if not self._bind_tree.enclosing_root(volume)]
-        mounts = [self._mount(name, volume, read_only=False) for volume in outermost]
-        for volume in self._binds_to_fill(name):
-            source = self._fresh_volumes[_storage_key(name, volume)].name
-            mounts.append(Mount(f"{_SEED}/{source}", source, no_copy=True, labels=self._labels))
-        return mounts
-
-    def copy_directories(self, client: docker.DockerClient, name: str, container: str) -> None:
-        """Fills the volumes that replace a service's bind-mounted directories. Raises BadInput or DockerException."""
-        for volume in self._binds_to_fill(name):
-            key = _storage_key(name, volume)
-            # The volume is filled here and not at its target, where other volumes may be mounted over parts of it.
-            place = f"{_SEED}/{self._fresh_volumes[key].name}"
-            inner = [bind for bind in self._all_binds if self._bind_tree.is_inside(bind, volume)]
-            missing = [_rebase(bind, volume, place) for bind in inner if not os.path.exists(bind.source)]
-            if self._copies_directory(volume):
-                _upload(client, container, replace(volume, target=place))
-            _create_directories(client, container, missing)
-            self._engine_paths[key] = client.api.inspect_volume(self._fresh_volumes[key].name)["Mountpoint"]
-
-    def mounts(self, name: str) -> list[Mount]:
-        """Returns the mounts of the container that runs a service."""
-        mounts = []
-        for volume in self._mounted_volumes(name):
-            if path := self._relocated_path(name, volume):
-                mounts.append(Mount(volume.target, path, "bind", read_only=volume.read_only))
-            else:
-                mounts.append(self._mount(name, volume, read_only=volume.read_only))
-        return mounts
+    def copied_directories(self, name: str) -> list[str]:
+        """Returns the host directories of which a service gets a copy."""
+        volumes = self._stored_as(_Storage.FRESH_VOLUME, name)
+        return [volume.source for volume in volumes if self._starts_with_host_files(volume)]
 
     def _mounted_volumes(self, name: str) -> list[Volume]:
         volumes = [*self._by_service[name], *self._written_below(name)]
-        return [volume for volume in volumes if not self._copies_file(name, volume)]
+        return [volume for volume in volumes if self._storage(name, volume) is not _Storage.FILE_COPY]
 
     def _written_below(self, name: str) -> list[Volume]:
         """Returns the extra volumes that let a service see what others write below its read-only bind mounts.
@@ -220,21 +192,74 @@ class Volumes:
                     extra.append(replace(inner, target=target, read_only=True))
         return extra
 
-    def _relocated_path(self, name: str, volume: Volume) -> str | None:
-        """Returns the host path of a volume that is inside another's copy or on a FUSE disk."""
-        if root := self._bind_tree.enclosing_root(volume):
-            root_copy = self._disk_paths.get(_storage_key(name, root)) or self._engine_paths[_storage_key(name, root)]
-            return _rebase(volume, root, root_copy)
-        return self._disk_paths.get(_storage_key(name, volume))
-
-    def _mount(self, name: str, volume: Volume, *, read_only: bool) -> Mount:
+    def _direct_mount(self, name: str, volume: Volume, *, read_only: bool) -> Mount:
         """Mounts the volume's replacement if it has one, or else the original, which is always read-only."""
         replacement = self._fresh_volumes.get(_storage_key(name, volume))
         if replacement is None:
             return Mount(volume.target, volume.source, "bind", read_only=True)
         # A copied directory hides the image's content, like the bind mount that it replaces.
-        no_copy = volume.no_copy or self._copies_directory(volume)
+        no_copy = volume.no_copy or self._starts_with_host_files(volume)
         return Mount(volume.target, replacement.name, read_only=read_only, no_copy=no_copy, labels=self._labels)
+
+    # Step 2: reserve places on the FUSE disks.
+
+    def move_to_disk(self, node: str, disk_path: str) -> list[Mount]:
+        """Assigns a node's data volumes to its FUSE disk. Returns the mounts that `COPY_TO_DISK` needs."""
+        mounts: dict[str, Mount] = {}
+        for volume in filter(self._project.holds_node_data, self._by_service[node]):
+            key = _storage_key(node, volume)
+            if key not in mounts:
+                directory = f"{len(mounts)}-{os.path.basename(volume.target)}"
+                self._disk_paths[key] = f"{disk_path}/{directory}"
+                mounts[key] = Mount(f"{_SEED}/{directory}", self._fresh_volumes[key].name, labels=self._labels)
+        return list(mounts.values())
+
+    # Step 3: seed the fresh volumes.
+
+    def _binds_to_fill(self, name: str) -> list[Volume]:
+        """Returns the bind mounts whose replacements are filled through this service's container, each once."""
+        binds = {bind.source: bind for bind in self._stored_as(_Storage.FRESH_VOLUME, name) if bind.kind == "bind"}
+        return [bind for bind in binds.values() if self._fresh_volumes[_storage_key(name, bind)].filled_by == name]
+
+    def needs_seeding(self, name: str) -> bool:
+        return bool(self._binds_to_fill(name))
+
+    def seed_mounts(self, name: str) -> list[Mount]:
+        """Returns the mounts of the container that seeds a service's volumes."""
+        outermost = [volume for volume in self._mounted_volumes(name) if not self._bind_tree.enclosing_root(volume)]
+        mounts = [self._direct_mount(name, volume, read_only=False) for volume in outermost]
+        for volume in self._binds_to_fill(name):
+            source = self._fresh_volumes[_storage_key(name, volume)].name
+            mounts.append(Mount(f"{_SEED}/{source}", source, no_copy=True, labels=self._labels))
+        return mounts
+
+    def copy_directories(self, client: docker.DockerClient, name: str, container: str) -> None:
+        """Fills the volumes that replace a service's bind-mounted directories. Raises BadInput or DockerException."""
+        for volume in self._binds_to_fill(name):
+            key = _storage_key(name, volume)
+            # The volume is filled here and not at its target, where other volumes may be mounted over parts of it.
+            place = f"{_SEED}/{self._fresh_volumes[key].name}"
+            inner = [bind for bind in self._all_binds if self._bind_tree.is_inside(bind, volume)]
+            missing = [_rebase(bind, volume, place) for bind in inner if not os.path.exists(bind.source)]
+            if self._starts_with_host_files(volume):
+                _upload(client, container, replace(volume, target=place))
+            _create_directories(client, container, missing)
+            self._engine_paths[key] = client.api.inspect_volume(self._fresh_volumes[key].name)["Mountpoint"]
+
+    # Step 4: mount.
+
+    def mounts(self, name: str) -> list[Mount]:
+        """Returns the mounts of the container that runs a service."""
+        return [self._final_mount(name, volume) for volume in self._mounted_volumes(name)]
+
+    def _final_mount(self, name: str, volume: Volume) -> Mount:
+        if root := self._bind_tree.enclosing_root(volume):
+            root_key = _storage_key(name, root)
+            root_copy = self._disk_paths.get(root_key) or self._engine_paths[root_key]
+            return Mount(volume.target, _rebase(volume, root, root_copy), "bind", read_only=volume.read_only)
+        if disk_path := self._disk_paths.get(_storage_key(name, volume)):
+            return Mount(volume.target, disk_path, "bind", read_only=volume.read_only)
+        return self._direct_mount(name, volume, read_only=volume.read_only)
 
     def data_mounts(self, name: str) -> list[Mount]:
         """Returns the mounts that contain a node's data directory. Raises BadInput if they are not the node's own."""
@@ -246,26 +271,22 @@ class Volumes:
             )
         return [mount for mount in self.mounts(name) if directory.is_relative_to(mount["Target"])]
 
+    # Step 5: copy single files.
+
     def copy_files(self, client: docker.DockerClient, name: str, container: str) -> None:
-        """Copies a service's writable and inline files into its container. Raises BadInput or DockerException."""
-        for volume in self._by_service[name]:
-            if self._copies_file(name, volume):
-                _upload(client, container, volume)
+        """Raises BadInput or DockerException."""
+        for volume in self._stored_as(_Storage.FILE_COPY, name):
+            _upload(client, container, volume)
 
     def save_files(self, client: docker.DockerClient, name: str, container: str) -> dict[str, bytes]:
         """Returns an archive of each file that `copy_files` copied, by path, since the server may have changed it."""
-        targets = [volume.target for volume in self._by_service[name] if self._copies_file(name, volume)]
+        targets = [volume.target for volume in self._stored_as(_Storage.FILE_COPY, name)]
         return {target: b"".join(client.api.get_archive(container, target)[0]) for target in targets}
 
     def restore_files(self, client: docker.DockerClient, name: str, container: str, saved: Mapping[str, bytes]) -> None:
         self.copy_files(client, name, container)  # creates the parent directories
         for target, archive in saved.items():
             client.api.put_archive(container, os.path.dirname(target), archive)
-
-    def copied_directories(self, name: str) -> list[str]:
-        """Returns the host directories of which a service gets a copy."""
-        directories = filter(self._copies_directory, self._by_service[name])
-        return [volume.source for volume in directories if self._gets_fresh_volume(volume)]
 
 
 def _create_directories(client: docker.DockerClient, container: str, paths: Sequence[str]) -> None:
