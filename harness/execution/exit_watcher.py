@@ -1,16 +1,18 @@
-"""Watches for server exits, and restarts the servers that have exited without crashing.
+"""Watches for server exits, reports the crashes, and restarts the servers that have exited for other reasons.
 
-The node keeps a record of every exit, so none is missed, however soon a fault starts the server again. Reading it costs
-a command on the node, so a server that responds to status polls is inspected only now and then.
+`ExitWatcher`, at the end of this file, repeats three steps while it guards some work:
 
-A fault may excuse an exit, and yet a panic in the server's log fails the run. Such an exit counts as a crash here, so
-that the run ends instead of going on for minutes.
+1. Read each node's records of exits (`_Server`), so that none is missed, however soon a fault starts the server again.
+   An exit is marked `expected` if it is by design, for example because the system declares its code.
+2. Report each *crash*: an exit that is neither expected nor explained by a fault (`_Faults`). A panic in the server's
+   log fails the run in any case, so it counts as a crash too (`_PanicDetector`), and the run ends early.
+3. Offer the other servers that are down to the `Watchdog`.
 
     a server is down because                      who starts it
     it has crashed                                the caller of `ExitWatcher.guard`, if anyone
     an active fault *holds* it down               that fault, when it heals
     a fault has healed, but has *left* it down    the `Watchdog`, always
-    it has exited by design                       the `Watchdog`; in Compose, by restart policy until healing
+    its exit was expected                         the `Watchdog`; in Compose, by restart policy until healing
 """
 
 from __future__ import annotations
@@ -69,9 +71,13 @@ class _Server:
     """Reads the exit records of one node, and keeps track of whether its server is running."""
 
     def __init__(
-        self, world: RealWorld, system: System, node: Node, classify: Callable[[_Server, ServerExit], ServerExit]
+        self,
+        world: RealWorld,
+        system: System,
+        node: Node,
+        mark_if_expected: Callable[[_Server, ServerExit], ServerExit],
     ) -> None:
-        self._classify = classify
+        self._mark_if_expected = mark_if_expected
         self._world = world
         self._system = system
         self.node = node
@@ -81,7 +87,7 @@ class _Server:
         self._records_read = 0
         self._is_first_update = True
         self._seen_running_ns = 0
-        self._expects_exit_record = False
+        self._awaits_exit_record = False
         """True from when the server is seen running until the exit of that process is in `exits`."""
 
     async def inspect(self) -> None:
@@ -89,7 +95,7 @@ class _Server:
             self.inspected_ns = self._world.now()
             deadline_ns = self.inspected_ns + RECORD_DELAY_NS
             await self._update()
-            while self.down and self._expects_exit_record:
+            while self.down and self._awaits_exit_record:
                 if self._world.now() > deadline_ns:
                     await self._add_unrecorded_exit()
                     return
@@ -107,11 +113,11 @@ class _Server:
         self.down = not running
         if running:
             self._seen_running_ns = before_ns
-            self._expects_exit_record = True
+            self._awaits_exit_record = True
         for exited in records:
-            self.exits.append(self._classify(self, exited))
+            self.exits.append(self._mark_if_expected(self, exited))
             if exited.time >= self._seen_running_ns:
-                self._expects_exit_record = False
+                self._awaits_exit_record = False
 
     async def _add_unrecorded_exit(self) -> None:
         log = []
@@ -121,7 +127,80 @@ class _Server:
             node=self.node.name, code=None, started=0, earliest=self._seen_running_ns, time=self.inspected_ns, log=log
         )
         self.exits.append(gone)
-        self._expects_exit_record = False
+        self._awaits_exit_record = False
+
+
+class _Faults:
+    """The faults so far, and how they bear on an exit.
+
+    A `Downtime` is the period in which one fault may keep servers down. Its `healing` and `end` are the times at which
+    healing began and succeeded, or None until then."""
+
+    def __init__(self) -> None:
+        self.events: list[Event] = []
+        self.downtimes: list[Downtime] = []
+
+    def add(self, event: Event) -> None:
+        self.events.append(event)
+        self.downtimes = downtimes(self.events)
+
+    def holding(self, name: str) -> list[Downtime]:
+        return [period for period in self.downtimes if name in period.targets and period.end is None]
+
+    def covering(self, exited: ServerExit) -> list[Downtime]:
+        return [period for period in self.downtimes if period.covers(exited)]
+
+    def is_failed_restart(self, exited: ServerExit) -> bool:
+        """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""
+        periods = self.covering(exited)
+        if exited.expected or not periods:
+            return False
+        return not any(period.caused(exited) for period in periods)
+
+    def has_left_down(self, exited: ServerExit) -> bool:
+        """Returns True after a failed restart, and if the old process noticed a disk error or a dead child late."""
+        for period in self.covering(exited):
+            may_be_noticed_late = Effect.IMPAIRS_DISK in period.effects or period.kills_child
+            started_before_healing = period.healing is not None and exited.started <= period.healing
+            if may_be_noticed_late and started_before_healing:
+                return True
+        return self.is_failed_restart(exited)
+
+    def faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str]:
+        since_ns = exited.earliest - RECENT_NS  # a service may notice a broken connection only when it next uses it
+        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self.events):
+            return list(node.layout.dependencies)
+        faulty_nodes: set[str] = set()
+        for fault in fault_intervals(self.events, FaultInterval):
+            if fault.overlaps(since_ns, exited.time):
+                faulty_nodes.update(fault.names("targets"))
+                for link in (*fault.names("cut"), *fault.names("links")):
+                    faulty_nodes.update(link.split("->"))
+        return [name for name in node.layout.dependencies if name in faulty_nodes]
+
+
+class _PanicDetector:
+    """Finds the exits that a fault would excuse, but after which the server's log has a new anomaly."""
+
+    def __init__(self, nodes: Sequence[Node], faults: _Faults, count_anomalies: CountFailures | None) -> None:
+        self._nodes = {node.name: node for node in nodes}
+        self._faults = faults
+        self._count_anomalies = count_anomalies
+        self._anomalies_by_node: Counter[str] = Counter()
+        self._checked_exits: list[ServerExit] = []
+
+    async def check_once(self, exited: ServerExit) -> bool:
+        """Returns True for a panic. Later calls for the same exit return False, without reading the log."""
+        is_orderly = exited.expected or exited.code in ORDERLY_CODES
+        if self._count_anomalies is None or exited in self._checked_exits or is_orderly:
+            return False
+        self._checked_exits.append(exited)
+        if any(Effect.IMPAIRS_DISK in period.effects for period in self._faults.covering(exited)):
+            return False  # the fault may yet record that refusing to start was right
+        before = self._anomalies_by_node[exited.node]
+        now = await self._count_anomalies(self._nodes[exited.node], list(self._faults.events))
+        self._anomalies_by_node[exited.node] = max(before, now)
+        return now > before
 
 
 class Watchdog:
@@ -163,9 +242,11 @@ class Watchdog:
     def _should_restart(self, node: Node, exited: ServerExit) -> bool:
         if self._is_left_by_fault(exited):
             return True
-        if exited.expected and (self.healing or node.server is None):
+        if node.server is None:  # it is no Compose service, so it has no restart policy
+            return exited.expected
+        if exited.expected and self.healing:
             return True
-        return node.server is not None and node.server.restart_policy.allows(exited.code, self._restarts[node.name])
+        return node.server.restart_policy.allows(exited.code, self._restarts[node.name])
 
     async def _restart(self, node: Node, exited: ServerExit) -> None:
         if exited.time - exited.started > STABLE_NS:
@@ -194,29 +275,24 @@ class ExitWatcher:
         count_failures: CountFailures | None = None,
         accidents: AccidentDetector | None = None,
     ) -> None:
-        self._accidents = accidents
-        self._count_failures = count_failures
-        self._logged_failures: Counter[str] = Counter()
-        """How many anomalies each node's log had when it was last read."""
-        self._exits_with_log_read: list[ServerExit] = []
         self._world = world
         self._system = system
         self._monitor = monitor
+        self._accidents = accidents
+        """Raises if one of the harness's own helper processes has failed."""
         self._servers = [_Server(world, system, node, self._mark_if_expected) for node in nodes]
+        self._faults = _Faults()
+        self._panics = _PanicDetector(nodes, self._faults, count_failures)
+        self._watchdog = Watchdog(world, system, self.is_held, self._faults.has_left_down)
         self._starting = False
-        self._nemesis_events: list[Event] = []
-        self._downtimes: list[Downtime] = []
-        """The periods in which a fault may keep a server down."""
+        # These three keep anything from being reported twice.
         self._reported_crashes: list[ServerExit] = []
-        self._quoted_errors: set[tuple[str, str]] = set()
-        """Each node and error that `describe` has quoted."""
         self._reported_failed_restarts: set[tuple[str, int | None]] = set()
-        """Each node that has failed to start, with the time at which its fault began to heal."""
+        self._quoted_errors: set[tuple[str, str]] = set()
         self.read_log: Callable[[str], Awaitable[str | None]] | None = None
         """Returns a node's whole log. An exit has only its last lines, which may be the end of a long stack trace."""
         self.on_failed_restart: Callable[[str, ServerExit], None] = lambda text, exited: None
         """Handles a fault's first failed attempt to start a server, long before the attempts run out."""
-        self._watchdog = Watchdog(world, system, self.is_held, self._is_left_by_fault)
 
     @property
     def exits(self) -> list[ServerExit]:
@@ -224,14 +300,13 @@ class ExitWatcher:
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
-            self._nemesis_events.append(event)
-            self._downtimes = downtimes(self._nemesis_events)
+            self._faults.add(event)
             if isinstance(event.value, dict) and event.value.get("action") in ("begin", "heal"):
                 self._watchdog.healing = event.value["action"] == "heal"
 
     def is_held(self, name: str) -> bool:
         """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
-        return any(name in period.targets and period.end is None for period in self._downtimes)
+        return bool(self._faults.holding(name))
 
     async def guard_startup(self, work: Callable[[], Coroutine[Any, Any, T]]) -> T:
         """Awaits `work`, and raises CannotRun as soon as a server crashes. Call it before any other method."""
@@ -275,7 +350,7 @@ class ExitWatcher:
                 await self._accidents.poll()
             await self._report_exits(on_crash)
             for server in self._servers:
-                if server.down and server.exits and not is_crash(server.exits[-1], self._downtimes):
+                if server.down and server.exits and not is_crash(server.exits[-1], self._faults.downtimes):
                     self._watchdog.on_down(server.node, server.exits[-1])
             if self._world.has_unretrieved(PluginError):  # a hook has failed, and its node would stay out of service
                 self._world.raise_unretrieved()
@@ -286,76 +361,15 @@ class ExitWatcher:
         for exited in self.exits:
             if exited in self._reported_crashes:
                 continue
-            if is_crash(exited, self._downtimes) or await self._check_log_for_panic(exited):
+            if is_crash(exited, self._faults.downtimes) or await self._panics.check_once(exited):
                 self._reported_crashes.append(exited)
                 await on_crash(exited)
-            elif self._is_failed_restart(exited):
-                node_and_fault = exited.node, self._downtimes_at(exited)[-1].healing
+            elif self._faults.is_failed_restart(exited):
+                latest_fault = self._faults.covering(exited)[-1]
+                node_and_fault = exited.node, latest_fault.healing  # the time of its healing identifies the fault
                 if node_and_fault not in self._reported_failed_restarts:
                     self._reported_failed_restarts.add(node_and_fault)
                     self.on_failed_restart(await self.describe(exited), exited)
-
-    async def _check_log_for_panic(self, exited: ServerExit) -> bool:
-        """Returns whether the node's log has gained an anomaly. It is read once after each exit that may be a panic."""
-        is_orderly = exited.expected or exited.code in ORDERLY_CODES
-        if self._count_failures is None or exited in self._exits_with_log_read or is_orderly:
-            return False
-        self._exits_with_log_read.append(exited)
-        if any(Effect.IMPAIRS_DISK in period.effects for period in self._downtimes_at(exited)):
-            return False  # the fault may yet record that refusing to start was right
-        node = next(server.node for server in self._servers if server.node.name == exited.node)
-        before = self._logged_failures[node.name]
-        self._logged_failures[node.name] = max(before, await self._count_failures(node, list(self._nemesis_events)))
-        return self._logged_failures[node.name] > before
-
-    def _mark_if_expected(self, server: _Server, exited: ServerExit) -> ServerExit:
-        """An exit is by design if the system declares its code, or if a service exits to wait for a dependency."""
-        node = server.node
-        if exited.code in traits(self._system).expected_exit_codes:
-            return msgspec.structs.replace(exited, expected=True)
-        if node.server is None or not node.layout.dependencies or exited.signalled:
-            return exited
-        restarts = sum(earlier.expected for earlier in server.exits)
-        if not node.server.restart_policy.allows(exited.code, restarts):
-            return exited
-        faulty = self._faulty_dependencies(node, exited)
-        if faulty or self._starting:
-            return msgspec.structs.replace(exited, expected=True, faulty_dependencies=faulty)
-        return msgspec.structs.replace(exited, expected=False, faulty_dependencies=None)
-
-    def _faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str]:
-        since_ns = exited.earliest - RECENT_NS  # a service may notice a broken connection only when it next uses it
-        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self._nemesis_events):
-            return list(node.layout.dependencies)
-        faulty_nodes: set[str] = set()
-        for fault in fault_intervals(self._nemesis_events, FaultInterval):
-            if fault.overlaps(since_ns, exited.time):
-                faulty_nodes.update(fault.names("targets"))
-                for link in (*fault.names("cut"), *fault.names("links")):
-                    faulty_nodes.update(link.split("->"))
-        return [name for name in node.layout.dependencies if name in faulty_nodes]
-
-    def _downtimes_at(self, exited: ServerExit) -> list[Downtime]:
-        return [period for period in self._downtimes if period.covers(exited)]
-
-    def _is_left_by_fault(self, exited: ServerExit) -> bool:
-        return self._is_failed_restart(exited) or self._is_late_reaction(exited)
-
-    def _is_failed_restart(self, exited: ServerExit) -> bool:
-        """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""
-        periods = self._downtimes_at(exited)
-        if exited.expected or not periods:
-            return False
-        return not any(period.caused(exited) for period in periods)
-
-    def _is_late_reaction(self, exited: ServerExit) -> bool:
-        """Returns whether a server that was running before healing began has exited over a disk error or dead child."""
-        for period in self._downtimes_at(exited):
-            may_be_noticed_late = Effect.IMPAIRS_DISK in period.effects or period.kills_child
-            started_before_healing = period.healing is not None and exited.started <= period.healing
-            if may_be_noticed_late and started_before_healing:
-                return True
-        return False
 
     async def describe(self, exited: ServerExit) -> str:
         """Describes an exit. Its error is quoted only the first time, since a server may repeat it at every start."""
@@ -368,6 +382,15 @@ class ExitWatcher:
         self._quoted_errors.add(error)
         return exited.describe(log=lines)
 
+    def _is_due(self, server: _Server) -> bool:
+        """Returns whether it is time to inspect a server again, which costs a command on its node."""
+        name = server.node.name
+        if any(period.healing is None for period in self._faults.holding(name)):
+            return False  # the fault explains every exit, and a command might compete for the node's scarce memory
+        status = self._monitor.view()[name]
+        responds = status is not None and status.role != UNAVAILABLE
+        return self._world.now() > server.inspected_ns + (RESPONSIVE_INTERVAL_NS if responds else SILENT_INTERVAL_NS)
+
     async def inspect_all(self) -> None:
         """Brings `exits` up to date."""
         await self._inspect(self._servers)
@@ -375,11 +398,18 @@ class ExitWatcher:
     async def _inspect(self, servers: Sequence[_Server]) -> None:
         await gather(self._world, {server.node.name: server.inspect() for server in servers}, name="exits")
 
-    def _is_due(self, server: _Server) -> bool:
-        """Returns whether it is time to inspect a server again."""
-        name = server.node.name
-        if any(name in period.targets and period.end is None and period.healing is None for period in self._downtimes):
-            return False  # the fault explains every exit, and a command might compete for the node's scarce memory
-        status = self._monitor.view()[name]
-        responds = status is not None and status.role != UNAVAILABLE
-        return self._world.now() > server.inspected_ns + (RESPONSIVE_INTERVAL_NS if responds else SILENT_INTERVAL_NS)
+    def _mark_if_expected(self, server: _Server, exited: ServerExit) -> ServerExit:
+        """An exit is by design if the system declares its code, or if a service exits to wait for a dependency."""
+        node = server.node
+        if exited.code in traits(self._system).expected_exit_codes:
+            return msgspec.structs.replace(exited, expected=True)
+        # A Compose service seems to wait if it has dependencies, exits by itself, and relies on its restart policy.
+        if node.server is None or not node.layout.dependencies or exited.signalled:
+            return exited
+        restarts = sum(earlier.expected for earlier in server.exits)
+        if not node.server.restart_policy.allows(exited.code, restarts):
+            return exited
+        faulty = self._faults.faulty_dependencies(node, exited)
+        if faulty or self._starting:
+            return msgspec.structs.replace(exited, expected=True, faulty_dependencies=faulty)
+        return msgspec.structs.replace(exited, expected=False, faulty_dependencies=None)

@@ -1,10 +1,11 @@
-"""Executes one run on real nodes and records it in a run directory.
+"""Executes one run on real nodes and records it in a run directory. `Runner.record` takes these steps:
 
-    deploy the cluster -> the `Coordinator` applies load and faults -> collect logs and traces -> tear down
-
-An error before the first operation is raised: the run was not possible. A later harness error is stored as `trouble` in
-run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early. Its second crash
-ends the run. That is stored as `trouble` too, with the node in `crash_loop` to show that the harness was not at fault.
+1. Deploy the cluster.
+2. Wait until it serves. Up to here, an error is raised: the run was not possible.
+3. Record the history, while the `Coordinator` applies load and faults. A harness error is now stored as `trouble` in
+   run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early. Its second crash
+   ends the run as `trouble`, with the node in `crash_loop` to show that the harness was not at fault.
+4. Collect logs and traces, even after an error. The cluster is then torn down.
 
 *Steering* is the control of a run with `raftstorm do`. The option `steered` is --interactive.
 """
@@ -15,6 +16,7 @@ import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import closing, contextmanager, suppress
+from dataclasses import dataclass
 from functools import partial
 from typing import Any, BinaryIO, Final
 
@@ -49,7 +51,7 @@ from raftstorm.harness.nemesis.variant_subset import restrict_variants
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import ReportsVersion
+from raftstorm.harness.plugins.system import ReportsVersion, System
 from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.clock_drift import verify_drift
@@ -79,33 +81,133 @@ CONNECTION_SAMPLES_S: Final = (0.5, 4.0, 15.0)
 """The pause before each look at the nodes' open connections."""
 
 
+class _RunFile:
+    """run.json, which is written again whenever a field is added."""
+
+    def __init__(self, folder: RunFolder) -> None:
+        self._folder = folder
+        self.content: dict[str, Any] = {}
+
+    def save(self, **fields: Any) -> None:
+        """Updates run.json. Only the first write raises StoreError: a full disk must not abort the run later."""
+        is_first_write = not self.content
+        self.content |= fields
+        try:
+            self._folder.save_run(self.content)
+        except StoreError as error:
+            if is_first_write:
+                raise
+            log.error("%s", error)
+
+    def save_images(self, plan: Plan, images: Mapping[str, Any]) -> None:
+        self.save(images=images, tested=with_images(self.content["tested"], plan, images))
+
+    def save_start_failure(self, plan: Plan, error: StartFailed) -> None:
+        self.save(start_failure=error.stage, trouble=str(error))
+        if error.images:
+            self.save_images(plan, error.images)
+        for service, text in error.logs.items():
+            with suppress(StoreError):
+                make_folder(self._folder.node_folder(service))
+                write_atomically(self._folder.node_folder(service) / "build.log", text.encode())
+
+
+@dataclass
+class _Servers:
+    """The servers of a deployed cluster: reads their logs, watches their exits, and handles their crashes."""
+
+    plan: Plan
+    system: System
+    world: RealWorld
+    cluster: Cluster
+    monitor: Monitor
+    run_file: _RunFile
+    display: Display
+    control: ControlServer
+
+    def __post_init__(self) -> None:
+        self._nodes = {node.name: node for node in self.cluster.nodes}
+        self._crashed: set[str] = set()
+        self.accidents = AccidentDetector(self.cluster, self.world.now, faulty_disks=self.plan.faulty_disks)
+        """Its checks raise if one of the harness's own helpers has failed, so that no server gets the blame."""
+        self.watcher = ExitWatcher(
+            self.world, self.system, self.cluster.nodes, self.monitor, self._count_failures, self.accidents
+        )
+        self.watcher.on_failed_restart = self._on_failed_restart
+        self.watcher.read_log = self.read_log
+
+    async def read_log(self, name: str) -> str | None:
+        """Returns the log of a node or a sidecar so far, or None if it cannot be read."""
+        try:
+            output = (await self.cluster.container_logs()).get(name)
+            if output is None:
+                node = self._nodes[name]
+                output = await node.control.read_file(self.system.log_files(node)[LOG])
+        except (CannotRun, KeyError):
+            return None
+        return output.decode(errors="replace")
+
+    async def _count_failures(self, node: Node, nemesis: Sequence[Event]) -> int:
+        """Returns how many anomalies the system's log checker finds on a node, and will still find after the run."""
+        checker = next((each for each in self.system.checkers() if each.name == NodeLogs.name), None)
+        if checker is None:
+            return 0
+        is_lenient = isinstance(checker, NodeLogs) and not checker.strict
+        if is_lenient and any_declares(self.plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA):
+            return 0  # a later power failure may yet excuse what the log has now
+        if (output := await self.read_log(node.name)) is None:
+            return 0
+        recording = Recording(History(nemesis), logs={node.name: output})
+        return len((await asyncio.to_thread(checker.check, recording, Budget())).anomalies)
+
+    def _on_failed_restart(self, description: str, exited: ServerExit) -> None:
+        text = f"{description} (a restart failed, and will be tried again)"
+        self.display.echo(f"server exited {text}")
+        self.control.publish({"event": "crash", "at_s": round(exited.time / 1e9, 3), "text": text})
+
+    async def on_crash(self, crash: ServerExit, end_main_phase: Callable[[], None]) -> None:
+        """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""
+        await self.accidents.check()
+        if self.plan.faulty_disks:
+            await self.accidents.check_unsupported_calls(crash, await self.read_log(crash.node) or "")
+        text = await self.watcher.describe(crash)
+        log.error("%s", text)
+        self.display.echo(f"server crashed {text}")
+        self.control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})
+        self.run_file.save(exits=msgspec.to_builtins(self.watcher.exits))
+        if crash.node in self._crashed:
+            self.run_file.save(crash_loop=crash.node)
+            raise CannotRun(f"The run ended early, because {crash.node} keeps crashing.")
+        self._crashed.add(crash.node)
+        end_main_phase()
+        if not self.watcher.is_held(crash.node):  # otherwise an active fault starts it when it heals
+            await start_node(self.system, self._nodes[crash.node])
+
+
 class Runner:
     """Records one run, while updating the progress display and publishing events on the control socket."""
 
     def __init__(
         self, plan: Plan, folder: RunFolder, progress: Progress, display: Display, control: ControlServer
     ) -> None:
-        self._plan = plan
-        self._experiment = plan.experiment
         assert plan.experiment.seed is not None
+        self._plan = plan
+        self._seed: int = plan.experiment.seed
+        self._system = plan.system
         self._folder = folder
         self._progress = progress
         self._display = display
         self._control = control
-        self._seed: int = plan.experiment.seed
-        self._system = plan.system
-        self._coordinator: Coordinator | None = None
-        self._capture: PacketCapture | None = None
-        self._accidents: AccidentDetector
-        self._cutoff: asyncio.Timeout | None = None
-        """A timeout around the running coordinator. It has no deadline until `stop` gives it one."""
-        self._crashed: set[str] = set()
-        self.stopped = False
-        """Whether `stop` was called."""
-        self.run: dict[str, Any] = {}
+        self._run_file = _RunFile(folder)
+        self.run = self._run_file.content
         """The content of run.json, available even if the file could not be written."""
         self._phases: list[dict[str, Any]] = []
-        self._clock: Callable[[], int] = lambda: 0
+        self._clock: Callable[[], int] = lambda: 0  # the run's time begins when the cluster is up
+        self._coordinator: Coordinator | None = None
+        self._cutoff: asyncio.Timeout | None = None
+        """A timeout around the running coordinator. It has no deadline until `stop` gives it one."""
+        self.stopped = False
+        """Whether `stop` was called."""
 
     def stop(self) -> None:
         """Ends the main phase gracefully. Healing, final reads and log collection still follow.
@@ -121,67 +223,6 @@ class Runner:
     def recording(self) -> bool:
         """True once the history may contain something worth checking."""
         return self._coordinator is not None
-
-    async def record(self) -> None:
-        """Executes the run. Raises RaftstormError if it could not start."""
-        if self._plan.script is not None:
-            self._folder.save_schedule(write_script(self._plan.script))
-        described = describe_run(self._plan, self._folder.name)
-        self._save_run(**described, system=record_system(self._system), phases=self._phases)
-        refresher = start_background(self._refresh(), name="progress")
-        if (task := asyncio.current_task()) is not None:
-            self._control.cancel_startup = partial(task.get_loop().call_soon_threadsafe, task.cancel)
-        try:
-            with capture_harness_log(self._folder), capture_client_log(self._folder.path):
-                await self._deploy_and_run()
-        except BaseException as error:
-            self._save_fatal_error(error)
-            if notice := logs_notice(self._folder):
-                self._display.echo(notice)
-                error.add_note(notice)
-            raise
-        finally:
-            self._control.cancel_startup = None
-            refresher.cancel()
-            self._display.refresh()
-
-    def _save_fatal_error(self, error: BaseException) -> None:
-        message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
-        self._save_run(trouble=mask(message, foreign=True) or type(error).__name__)
-        if self.recording:
-            return
-        if isinstance(error, StartFailed):
-            self._save_start_failure(error)
-        elif isinstance(error, ServerEnded):
-            self._save_start_failure(StartFailed(str(error)))
-
-    def _save_start_failure(self, error: StartFailed) -> None:
-        self._save_run(start_failure=error.stage, trouble=str(error))
-        if error.images:
-            self._save_images(error.images)
-        for service, text in error.logs.items():
-            with suppress(StoreError):
-                make_folder(self._folder.node_folder(service))
-                write_atomically(self._folder.node_folder(service) / "build.log", text.encode())
-
-    def _save_images(self, images: Mapping[str, Any]) -> None:
-        self._save_run(images=images, tested=with_images(self.run["tested"], self._plan, images))
-
-    def _save_run(self, **fields: Any) -> None:
-        """Updates run.json. Only the first write raises StoreError: a full disk must not abort the run later."""
-        is_first_write = not self.run
-        self.run |= fields
-        try:
-            self._folder.save_run(self.run)
-        except StoreError as error:
-            if is_first_write:
-                raise
-            log.error("%s", error)
-
-    async def _refresh(self) -> None:
-        while True:
-            self._display.refresh()
-            await asyncio.sleep(REFRESH_S)
 
     @contextmanager
     def _phase(self, name: str, seconds: float | None = None) -> Iterator[None]:
@@ -202,6 +243,46 @@ class Runner:
             self._control.set_handler(None)
             phase["end"] = self._clock()
 
+    # Step 1: deploy.
+
+    async def record(self) -> None:
+        """Executes the run. Raises RaftstormError if it could not start."""
+        if self._plan.script is not None:
+            self._folder.save_schedule(write_script(self._plan.script))
+        described = describe_run(self._plan, self._folder.name)
+        self._run_file.save(**described, system=record_system(self._system), phases=self._phases)
+        refresher = start_background(self._refresh(), name="progress")
+        if (task := asyncio.current_task()) is not None:
+            self._control.cancel_startup = partial(task.get_loop().call_soon_threadsafe, task.cancel)
+        try:
+            with capture_harness_log(self._folder), capture_client_log(self._folder.path):
+                await self._deploy_and_run()
+        except BaseException as error:
+            self._save_fatal_error(error)
+            if notice := logs_notice(self._folder):
+                self._display.echo(notice)
+                error.add_note(notice)
+            raise
+        finally:
+            self._control.cancel_startup = None
+            refresher.cancel()
+            self._display.refresh()
+
+    async def _refresh(self) -> None:
+        while True:
+            self._display.refresh()
+            await asyncio.sleep(REFRESH_S)
+
+    def _save_fatal_error(self, error: BaseException) -> None:
+        message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
+        self._run_file.save(trouble=mask(message, foreign=True) or type(error).__name__)
+        if self.recording:
+            return
+        if isinstance(error, StartFailed):
+            self._run_file.save_start_failure(self._plan, error)
+        elif isinstance(error, ServerEnded):
+            self._run_file.save_start_failure(self._plan, StartFailed(str(error)))
+
     async def _deploy_and_run(self) -> None:
         name = self._plan.cluster_name or self._folder.name
         deployment = Deployment(self._plan, name, self._display, self._progress, self._phase, self._folder)
@@ -209,36 +290,37 @@ class Runner:
             world = RealWorld(self._seed)
             self._clock = world.now
             self._plan = deployment.plan  # deploying may have corrected the topology
-            self._experiment = self._plan.experiment
-            self._save_run(
-                options=self._experiment.stored_options(),
+            self._run_file.save(
+                options=self._plan.experiment.stored_options(),
                 topology=msgspec.to_builtins(list(self._plan.topology)),
                 nodes=[_node_metadata(node) for node in cluster.nodes],
                 wall_base_ns=world.wall_base_ns,
                 mono_base_ns=world.mono_base_ns,
                 engine=cluster.engine,
             )
-            self._save_images(cluster.images())
+            self._run_file.save_images(self._plan, cluster.images())
             with self._folder.status_path.open("ab", buffering=0) as status_file:
                 await self._run_on_cluster(world, cluster, status_file)
 
     async def _run_on_cluster(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> None:
-        if self._experiment.tcpdump:
-            self._capture = PacketCapture(cluster.nodes)
+        """Performs steps 2 to 4."""
+        capture = PacketCapture(cluster.nodes) if self._plan.experiment.tcpdump else None
+        if capture is not None:
             with self._phase("keeping traffic"):
-                await self._capture.start()
+                await capture.start()
         monitor = self._create_monitor(world, cluster, status_file)
         self._progress.leader = lambda: _describe_leader(monitor)
-        self._accidents = AccidentDetector(cluster, world.now, faulty_disks=self._plan.faulty_disks)
-        watcher = self._create_watcher(world, cluster, monitor)
+        servers = _Servers(
+            self._plan, self._system, world, cluster, monitor, self._run_file, self._display, self._control
+        )
         monitor.start()
         try:
-            await self._start_up(world, cluster, monitor, watcher)
+            await self._start_up(world, cluster, monitor, servers.watcher)
             await self._record_version(world, cluster)
-            await self._record_history(world, cluster, monitor, watcher)
+            await self._record_history(world, cluster, servers)
         finally:
             monitor.stop()
-            await self._collect_evidence(world, cluster, watcher)
+            await self._collect_evidence(world, cluster, servers.watcher, capture)
 
     def _create_monitor(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> Monitor:
         def write(status: bytes) -> None:
@@ -248,12 +330,7 @@ class Runner:
         topology = self._plan.topology
         return Monitor(world, self._system, cluster.nodes, write, wall_base_ns=world.wall_base_ns, topology=topology)
 
-    def _create_watcher(self, world: RealWorld, cluster: Cluster, monitor: Monitor) -> ExitWatcher:
-        count_failures = partial(self._count_failures, cluster)
-        watcher = ExitWatcher(world, self._system, cluster.nodes, monitor, count_failures, self._accidents)
-        watcher.on_failed_restart = self._on_failed_restart
-        watcher.read_log = partial(self._read_log, cluster)
-        return watcher
+    # Step 2: wait until the cluster serves.
 
     async def _start_up(self, world: RealWorld, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher) -> None:
         """Raises StartFailed if the cluster does not serve. One that serves without some node is tested as it is."""
@@ -269,43 +346,48 @@ class Runner:
     async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
         if isinstance(self._system, ReportsVersion) and self.run["tested"]["version"] is None:
             node = next(node for node in cluster.nodes if node.name in self._plan.topology.client_nodes)
-            reported = await self._system.version(world, node, timeout_s=self._experiment.call_timeout)
-            self._save_run(tested={**self.run["tested"], "version": reported})
+            reported = await self._system.version(world, node, timeout_s=self._plan.experiment.call_timeout)
+            self._run_file.save(tested={**self.run["tested"], "version": reported})
 
-    async def _record_history(self, world: RealWorld, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher) -> None:
+    # Step 3: record the history.
+
+    async def _record_history(self, world: RealWorld, cluster: Cluster, servers: _Servers) -> None:
         with closing(Recorder(self._folder.history_path, world.now)) as recorder:
             recorder.subscribe(self._progress.observe)
-            recorder.subscribe(watcher.observe)
-            recorder.subscribe(monitor.leadership.observe)
+            recorder.subscribe(servers.watcher.observe)
+            recorder.subscribe(servers.monitor.leadership.observe)
             cluster_capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
             async with client_paths(world, self._plan, cluster.nodes, cluster_capabilities) as (nodes, capabilities):
                 environment = Environment(world, self._system, nodes, capabilities)
-                self._set_up_coordinator(environment, cluster, monitor, recorder)
-                await self._run_watching_exits(world, cluster, watcher)
+                self._coordinator = self._create_coordinator(environment, servers, recorder)
+                await self._run_watching_exits(self._coordinator, servers)
 
-    def _set_up_coordinator(
-        self, environment: Environment, cluster: Cluster, monitor: Monitor, recorder: Recorder
-    ) -> None:
+    def _create_coordinator(self, environment: Environment, servers: _Servers, recorder: Recorder) -> Coordinator:
         variants = supported_variants(self._plan.backend, faulty_disks=self._plan.faulty_disks)
         manual_faults = restrict_variants(kinds_for(environment.capabilities), variants)
-        self._coordinator = Coordinator(self._plan, environment, monitor, recorder, self._phase, manual_faults)
-        self._save_run(recovery=msgspec.to_builtins(self._coordinator.recovery_terms))
-        if self._coordinator.steering is not None:
-            self._coordinator.steering.listen(self._control.publish)
-            self._coordinator.steering.read_log = partial(self._read_log, cluster)
+        coordinator = Coordinator(self._plan, environment, servers.monitor, recorder, self._phase, manual_faults)
+        self._run_file.save(recovery=msgspec.to_builtins(coordinator.recovery_terms))
+        if coordinator.steering is not None:
+            coordinator.steering.listen(self._control.publish)
+            coordinator.steering.read_log = servers.read_log
         if self.stopped:
-            self._coordinator.stop()
+            coordinator.stop()
+        return coordinator
 
-    async def _run_watching_exits(self, world: RealWorld, cluster: Cluster, watcher: ExitWatcher) -> None:
-        """Runs the clients and the faults. Harness errors in this phase are recorded instead of raised."""
+    async def _run_watching_exits(self, coordinator: Coordinator, servers: _Servers) -> None:
+        def end_main_phase() -> None:
+            if self._phases[-1]["name"] == "main" and not self._plan.experiment.steered:
+                coordinator.interpreter.stop()
+
         with self._recording_errors():
-            await watcher.guard(self._run_coordinator(world, cluster), partial(self._on_crash, cluster, watcher))
+            work = self._run_coordinator(coordinator, servers.world, servers.cluster)
+            await servers.watcher.guard(work, partial(servers.on_crash, end_main_phase=end_main_phase))
         with self._recording_errors():
-            await watcher.inspect_all()
-            await self._accidents.check()
-            world.raise_unretrieved()
-        if self._accidents.accident is not None:
-            self._save_run(accident=msgspec.to_builtins(self._accidents.accident))
+            await servers.watcher.inspect_all()
+            await servers.accidents.check()
+            servers.world.raise_unretrieved()  # the errors of background tasks
+        if servers.accidents.accident is not None:
+            self._run_file.save(accident=msgspec.to_builtins(servers.accidents.accident))
 
     @contextmanager
     def _recording_errors(self) -> Iterator[None]:
@@ -323,26 +405,52 @@ class Runner:
         message = mask(message, foreign=True)
         if message != self.run.get("trouble"):
             self._display.echo(message)
-            self._save_run(trouble=f"{self.run.get('trouble', '')} {message}".strip())
+            self._run_file.save(trouble=f"{self.run.get('trouble', '')} {message}".strip())
 
-    async def _run_coordinator(self, world: RealWorld, cluster: Cluster) -> None:
-        assert self._coordinator is not None
+    async def _run_coordinator(self, coordinator: Coordinator, world: RealWorld, cluster: Cluster) -> None:
+        """Runs the clients and the faults, with measurements in the background."""
         delay = SchedulingDelay()
         background = [world.spawn(measure_delay(world, delay), name="delay")]
         if self._plan.backend.provides_servers and self._plan.topology.supporting_nodes:
             background.append(world.spawn(self._watch_connections(world, cluster), name="connections"))
         try:
             await self._verify_drift(world, cluster)
-            if self._experiment.steered and self._coordinator.steering is not None:
-                background.append(world.spawn(self._stop_when_idle(self._coordinator.steering), name="idle"))
+            if self._plan.experiment.steered and coordinator.steering is not None:
+                background.append(world.spawn(self._stop_when_idle(coordinator.steering), name="idle"))
                 background.append(world.spawn(run_online_checker(self._folder, self._control.publish), name="checker"))
-            await self._run_until_cutoff(self._coordinator)
+            await self._run_until_cutoff(coordinator)
             await self._verify_drift(world, cluster)
         finally:
             for task in background:
                 task.cancel()
-            self._save_run(scheduling_delay=msgspec.to_builtins(delay))
-            self._save_results_of(self._coordinator)
+            self._run_file.save(scheduling_delay=msgspec.to_builtins(delay))
+            self._save_results_of(coordinator)
+
+    async def _watch_connections(self, world: RealWorld, cluster: Cluster) -> None:
+        """Records which role connects to which, since a compose file misses the addresses in a service's own code."""
+        roles = {node.name: node.role for node in self._plan.topology}
+        role_at_address = {peer_host_and_port(node)[0]: roles[node.name] for node in cluster.nodes}
+        connections: set[tuple[str, str]] = set()
+        for pause_s in CONNECTION_SAMPLES_S:
+            await world.sleep(pause_s)
+            for node in cluster.nodes:
+                with suppress(ControlError):
+                    called = {role_at_address.get(host) for host, _ in (await read_sockets(node)).established}
+                    connections.update((roles[node.name], role) for role in called if role and role != roles[node.name])
+            self._run_file.save(connections=sorted(connections))
+
+    async def _verify_drift(self, world: RealWorld, cluster: Cluster) -> None:
+        """Measures the nodes' clock rates. Called before the first operation and after the last."""
+        if self._plan.clock_rates:
+            with self._phase("reading clocks"):
+                self._run_file.save(clock_rates=await verify_drift(world, self._system, cluster.nodes))
+
+    async def _stop_when_idle(self, steering: Controller) -> None:
+        """Ends the main phase once no control client has been connected for `--idle-timeout` seconds."""
+        timeout_s = self._plan.experiment.unattended
+        await wait_until_idle(self._control, timeout_s)
+        self._display.echo(f"no control client connected for {timeout_s:g} s: stopping")
+        steering.finish()
 
     async def _run_until_cutoff(self, coordinator: Coordinator) -> None:
         self._cutoff = cutoff = asyncio.timeout(None)
@@ -358,103 +466,32 @@ class Runner:
             self._cutoff = None
 
     def _save_results_of(self, coordinator: Coordinator) -> None:
-        self._save_run(steps=msgspec.to_builtins([*coordinator.steps.values()]))
+        self._run_file.save(steps=msgspec.to_builtins([*coordinator.steps.values()]))
         if coordinator.stopped_after_s is not None:
-            self._experiment = msgspec.structs.replace(self._experiment, time_limit=coordinator.stopped_after_s)
-            self._save_run(options=self._experiment.stored_options())
+            shortened = msgspec.structs.replace(self._plan.experiment, time_limit=coordinator.stopped_after_s)
+            self._run_file.save(options=shortened.stored_options())
         if coordinator.manual_requests:
-            self._save_run(manual_faults=coordinator.manual_requests)
+            self._run_file.save(manual_faults=coordinator.manual_requests)
         if coordinator.states is not None:
-            self._save_run(states=msgspec.to_builtins(coordinator.states))
+            self._run_file.save(states=msgspec.to_builtins(coordinator.states))
         if coordinator.interrupted is not None:
-            self._save_run(interrupted=msgspec.to_builtins(coordinator.interrupted))
+            self._run_file.save(interrupted=msgspec.to_builtins(coordinator.interrupted))
 
-    async def _watch_connections(self, world: RealWorld, cluster: Cluster) -> None:
-        """Records which role connects to which, since a compose file misses the addresses in a service's own code."""
-        roles = {node.name: node.role for node in self._plan.topology}
-        role_at_address = {peer_host_and_port(node)[0]: roles[node.name] for node in cluster.nodes}
-        connections: set[tuple[str, str]] = set()
-        for pause_s in CONNECTION_SAMPLES_S:
-            await world.sleep(pause_s)
-            for node in cluster.nodes:
-                with suppress(ControlError):
-                    called = {role_at_address.get(host) for host, _ in (await read_sockets(node)).established}
-                    connections.update((roles[node.name], role) for role in called if role and role != roles[node.name])
-            self._save_run(connections=sorted(connections))
+    # Step 4: collect logs and traces.
 
-    async def _stop_when_idle(self, steering: Controller) -> None:
-        """Ends the main phase once no control client has been connected for `--idle-timeout` seconds."""
-        timeout_s = self._experiment.unattended
-        await wait_until_idle(self._control, timeout_s)
-        self._display.echo(f"no control client connected for {timeout_s:g} s: stopping")
-        steering.finish()
-
-    async def _verify_drift(self, world: RealWorld, cluster: Cluster) -> None:
-        """Measures the nodes' clock rates. Called before the first operation and after the last."""
-        if self._plan.clock_rates:
-            with self._phase("reading clocks"):
-                self._save_run(clock_rates=await verify_drift(world, self._system, cluster.nodes))
-
-    async def _count_failures(self, cluster: Cluster, node: Node, nemesis: Sequence[Event]) -> int:
-        """Returns how many anomalies the system's log checker finds on a node, and will still find after the run."""
-        checker = next((each for each in self._system.checkers() if each.name == NodeLogs.name), None)
-        if checker is None:
-            return 0
-        is_lenient = isinstance(checker, NodeLogs) and not checker.strict
-        if is_lenient and any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA):
-            return 0  # a later power failure may yet excuse what the log has now
-        if (output := await self._read_log(cluster, node.name)) is None:
-            return 0
-        recording = Recording(History(nemesis), logs={node.name: output})
-        return len((await asyncio.to_thread(checker.check, recording, Budget())).anomalies)
-
-    async def _read_log(self, cluster: Cluster, name: str) -> str | None:
-        """Returns the log of a node or a sidecar so far, or None if it cannot be read."""
-        try:
-            output = (await cluster.container_logs()).get(name)
-            if output is None:
-                node = {node.name: node for node in cluster.nodes}[name]
-                output = await node.control.read_file(self._system.log_files(node)[LOG])
-        except (CannotRun, KeyError):
-            return None
-        return output.decode(errors="replace")
-
-    def _on_failed_restart(self, description: str, exited: ServerExit) -> None:
-        text = f"{description} (a restart failed, and will be tried again)"
-        self._display.echo(f"server exited {text}")
-        self._control.publish({"event": "crash", "at_s": round(exited.time / 1e9, 3), "text": text})
-
-    async def _on_crash(self, cluster: Cluster, watcher: ExitWatcher, crash: ServerExit) -> None:
-        """Reports a crash, and restarts the server once, so that the final reads can show what it has lost."""
-        assert self._coordinator is not None
-        await self._accidents.check()
-        if self._plan.faulty_disks:
-            await self._accidents.check_unsupported_calls(crash, await self._read_log(cluster, crash.node) or "")
-        text = await watcher.describe(crash)
-        log.error("%s", text)
-        self._display.echo(f"server crashed {text}")
-        self._control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})
-        self._save_run(exits=msgspec.to_builtins(watcher.exits))
-        if crash.node in self._crashed:
-            self._save_run(crash_loop=crash.node)
-            raise CannotRun(f"The run ended early, because {crash.node} keeps crashing.")
-        self._crashed.add(crash.node)
-        if self._phases[-1]["name"] == "main" and not self._experiment.steered:
-            self._coordinator.interpreter.stop()
-        if not watcher.is_held(crash.node):
-            await start_node(self._system, next(node for node in cluster.nodes if node.name == crash.node))
-
-    async def _collect_evidence(self, world: RealWorld, cluster: Cluster, watcher: ExitWatcher) -> None:
+    async def _collect_evidence(
+        self, world: RealWorld, cluster: Cluster, watcher: ExitWatcher, capture: PacketCapture | None
+    ) -> None:
         with self._phase("collecting logs"):
             files = await collect_logs(cluster, self._system, self._folder)
-            if self._capture is not None:
-                downloads = [self._capture.collect(node, self._folder.node_folder(node.name)) for node in cluster.nodes]
+            if capture is not None:
+                downloads = [capture.collect(node, self._folder.node_folder(node.name)) for node in cluster.nodes]
                 await asyncio.gather(*downloads)
             if log_times := await collect_log_times(cluster, world.wall_base_ns):
-                self._save_run(log_times=log_times)
-        self._save_run(exits=msgspec.to_builtins(watcher.exits))
+                self._run_file.save(log_times=log_times)
+        self._run_file.save(exits=msgspec.to_builtins(watcher.exits))
         evidence = file_sizes(self._folder, [HISTORY, *files])
-        self._save_run(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
+        self._run_file.save(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
 
 
 def _node_metadata(node: Node) -> dict[str, Any]:

@@ -1,4 +1,11 @@
-"""Executes one run or search on real nodes, as a child process with a timeout.
+"""Executes one run or search on real nodes in a child process with a timeout, and turns it into journal entries.
+
+A run has one entry: its verdict, or else a system that does not start, or else a harness error. For a search:
+
+1. Create its directory with what earlier nights have learned: their outcomes (`Search.record`, which is None in a
+   bisection), and the schedules of the bugs that are still there (`Search.known`).
+2. Let the child resume that search.
+3. Keep the runs that show its failures, each with an entry. Without such runs, one entry stands for the whole search.
 
 The *lag* of a child is how late this process woke up while it waited, which shows whether the machine was overloaded.
 """
@@ -102,6 +109,9 @@ def _timeout_s(run: PlannedRun) -> float:
     return TIMEOUT_MARGIN_S + 2 * run.experiment.time_limit + search_s
 
 
+# The child process.
+
+
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
     """Runs a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
     command = python_argv("-m", "raftstorm.harness.cli.child_process", *arguments, "--json")
@@ -141,19 +151,27 @@ def _last_line(file: IO[bytes]) -> str:
     return file.read().decode("utf-8", "replace").strip().rpartition("\n")[2]
 
 
+# The entry of a run.
+
+
 def _read_entry(run: PlannedRun, child: ChildResult) -> JournalEntry:
-    if child.exit_code is None:
-        return error_entry(run, f"timed out after {_timeout_s(run):.0f} s")
     if child.exit_code not in VERDICT_EXIT_CODES:
-        reason = child.last_error or f"exited with code {child.exit_code} and no message"
-        if child.exit_code < 0:  # its last line is then only a progress message
-            number = -child.exit_code
-            reason = f"the raftstorm process was terminated by signal {number} ({signal.strsignal(number)})"
-        return _start_failure_entry(run, child) or error_entry(run, reason)
+        return _entry_without_verdict(run, child)
     try:
         return stored_entry(run, msgspec.json.decode(child.last_output, type=dict[str, Any]), child.lag_ms)
     except (msgspec.MsgspecError, StoreError) as error:
         return error_entry(run, f"the verdict cannot be read: {error}")
+
+
+def _entry_without_verdict(run: PlannedRun, child: ChildResult) -> JournalEntry:
+    if child.exit_code is None:
+        return error_entry(run, f"timed out after {_timeout_s(run):.0f} s")
+    if start_failure := _start_failure_entry(run, child):
+        return start_failure
+    if child.exit_code < 0:  # its last line is then only a progress message
+        number = -child.exit_code
+        return error_entry(run, f"the raftstorm process was terminated by signal {number} ({signal.strsignal(number)})")
+    return error_entry(run, child.last_error or f"exited with code {child.exit_code} and no message")
 
 
 def _start_failure_entry(run: PlannedRun, child: ChildResult) -> JournalEntry | None:
@@ -189,12 +207,15 @@ def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> Plan
     return replace(run, tested=msgspec.structs.replace(run.tested, **recorded))
 
 
+# The entries of a search.
+
+
 def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], bool]) -> RunResult:
     child = run_child(_prepare_search(run, search), should_abort)
-    outcomes = _new_outcomes(run, search)
+    outcomes = _tonights_outcomes(run, search)
     page = _search_page(run)
     if child.exit_code is None:
-        return RunResult(_read_entry(run, child), child.lag_ms, outcomes=outcomes, search_page=page)
+        return RunResult(_entry_without_verdict(run, child), child.lag_ms, outcomes=outcomes, search_page=page)
     try:
         entries = _search_entries(run, search, child, outcomes)
     except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
@@ -204,11 +225,8 @@ def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], 
     return RunResult(entries[0], child.lag_ms, outcomes=outcomes, search_page=page, further=tuple(entries[1:]))
 
 
-def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
-    """Returns the options that are fixed for all runs of a search. The search chooses the others."""
-    given = {*search.given, "cluster", "server"} - {"seed"}
-    options = msgspec.to_builtins(run.experiment)
-    return {name: value for name, value in options.items() if name in given and value is not None}
+def _search_folder(run: PlannedRun) -> Path:
+    return run.folder.with_name(f"{run.folder.name}-search")
 
 
 def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
@@ -229,7 +247,14 @@ def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
     return ["explore", *keep_going, *(f"--{name}={value}" for name, value in flags.items())]
 
 
-def _new_outcomes(run: PlannedRun, search: Search) -> tuple[trial.Outcome, ...]:
+def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
+    """Returns the options that are fixed for all runs of a search. The search chooses the others."""
+    given = {*search.given, "cluster", "server"} - {"seed"}
+    options = msgspec.to_builtins(run.experiment)
+    return {name: value for name, value in options.items() if name in given and value is not None}
+
+
+def _tonights_outcomes(run: PlannedRun, search: Search) -> tuple[trial.Outcome, ...]:
     with open_search(_search_folder(run)).journal as journal:
         return tuple(journal.read())[len(search.record or ()) :]
 
@@ -240,10 +265,6 @@ def _search_page(run: PlannedRun) -> bytes:
     return b""
 
 
-def _search_folder(run: PlannedRun) -> Path:
-    return run.folder.with_name(f"{run.folder.name}-search")
-
-
 def _search_entries(
     run: PlannedRun, search: Search, child: ChildResult, outcomes: Sequence[trial.Outcome]
 ) -> list[JournalEntry]:
@@ -251,12 +272,23 @@ def _search_entries(
     if child.exit_code not in VERDICT_EXIT_CODES:  # the search's first run may show why the servers do not start
         if file := min(_search_folder(run).glob("**/run.json"), default=None):
             file.parent.rename(run.folder)
-        return [_read_entry(run, child)]
+        return [_entry_without_verdict(run, child)]
     summary = msgspec.json.decode(child.last_output, type=dict[str, Any])
     if kept := kept_runs(open_search(_search_folder(run)), outcomes):
         return _store_kept_runs(run, kept, child.lag_ms)
     entry = verdict_entry(_with_recorded_version(run, summary), _search_verdict(outcomes))
     return [msgspec.structs.replace(entry, command=_search_command_for_user(run, search))]
+
+
+def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
+    """The first kept run takes the planned directory. runners.py later moves the others, and corrects their entries."""
+    entries = []
+    for position, each in enumerate(kept):
+        folder = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
+        shutil.copytree(each.path, folder, copy_function=os.link)
+        stored = stored_entry(run, RunFolder(folder).verdict() or {}, lag_ms)
+        entries.append(msgspec.structs.replace(entry_of(each, stored), command=replay_command(run.folder)))
+    return entries
 
 
 def _search_verdict(tonights_outcomes: Sequence[trial.Outcome]) -> dict[str, Any]:
@@ -272,14 +304,3 @@ def _search_command_for_user(run: PlannedRun, search: Search) -> str:
     options = _given_options(run, search) | {"seed": run.seed}
     flags = chain.from_iterable(option_flags(OPTIONS[name], value) for name, value in options.items())
     return shlex.join(["raftstorm", "explore", *flags, "--minutes", f"{search.seconds / 60:.3f}"])
-
-
-def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
-    """The first kept run takes the planned directory. runners.py later moves the others, and corrects their entries."""
-    entries = []
-    for position, each in enumerate(kept):
-        folder = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
-        shutil.copytree(each.path, folder, copy_function=os.link)
-        stored = stored_entry(run, RunFolder(folder).verdict() or {}, lag_ms)
-        entries.append(msgspec.structs.replace(entry_of(each, stored), command=replay_command(run.folder)))
-    return entries

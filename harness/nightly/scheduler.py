@@ -1,9 +1,12 @@
-"""Decides which run starts next, and journals each result.
+"""Decides which run starts next, and journals each result. The order is:
 
-The canary runs first, until its bug is found. Real runs follow, for at most half of the time if there are simulations
-too. Then come the simulations, and then the remaining real runs. A run that hit a harness error or an overloaded
-machine, or whose servers did not start, is retried once, after the others. A cell ends with the first run that shows
-the failure that it expects, or that shows that its system cannot start at all.
+1. the canary, until its bug is found;
+2. real runs, for at most half of the time if there are simulations too;
+3. the simulations;
+4. the remaining real runs.
+
+A run that hit a harness error or an overloaded machine, or whose servers did not start, is retried once. A cell ends
+with the first run that shows the failure that it expects, or that shows that its system cannot start at all.
 """
 
 from __future__ import annotations
@@ -33,6 +36,52 @@ RUNS_PER_SOURCE: Final = 20
 """Switching the node source takes a worker seconds, so simulations of the same source run in blocks."""
 
 
+def _failure_keys(entry: JournalEntry) -> set[tuple[str, ...]]:
+    return {group.primary.group_key for group in entry.groups}
+
+
+class _Findings:
+    """What the journal shows so far. An entry's `build_failed` also covers servers that did not start."""
+
+    def __init__(self, entries: Iterable[JournalEntry]) -> None:
+        self._canary_found = False
+        self._cells_with_expected_failure: set[str] = set()
+        self._cells_that_started: set[str] = set()
+        self._cells_with_start_failure: set[str] = set()
+        self.failures: set[tuple[str, ...]] = set()
+        self.stored_failures: set[tuple[str, ...]] = set()
+        """The failures for which the directory of a simulated run has been kept."""
+        for entry in entries:
+            self.add(entry)
+
+    def add(self, entry: JournalEntry) -> None:
+        if entry.canary:
+            self._canary_found |= entry.outcome is Outcome.INVALID
+            return
+        if entry.has_verdict and entry.build_failed:
+            self._cells_with_start_failure.add(entry.cell)
+        elif entry.has_verdict:
+            self._cells_that_started.add(entry.cell)
+        if entry.expected:
+            self._cells_with_expected_failure.add(entry.cell)
+        self.failures |= _failure_keys(entry)
+        if entry.run and entry.simulated:  # a stored real run is no substitute: it does not replay exactly
+            self.stored_failures |= _failure_keys(entry)
+
+    def has_cell_ended(self, run: PlannedRun) -> bool:
+        if run.canary:
+            return self._canary_found
+        never_starts = run.cell in self._cells_with_start_failure and run.cell not in self._cells_that_started
+        return never_starts or run.cell in self._cells_with_expected_failure
+
+    def is_stored_twice(self, entry: JournalEntry) -> bool:
+        """Returns True if a run was stored while other workers stored runs for all of its failures."""
+        is_first_reproduction = entry.expected and entry.cell not in self._cells_with_expected_failure
+        if not entry.run or is_first_reproduction:
+            return False
+        return _failure_keys(entry) <= self.stored_failures
+
+
 class Scheduler:
     def __init__(
         self, store: NightlyStore, runners: Runners, progress: BatchProgress, *, keep_valid: bool = False
@@ -41,16 +90,9 @@ class Scheduler:
         self._runners = runners
         self._progress = progress
         self._keep_valid = keep_valid
-        self._canary_found = False
-        self._cells_with_expected_failure: set[str] = set()
-        self._cells_that_started: set[str] = set()
-        self._cells_with_start_failure: set[str] = set()
-        self._seen_failures: set[tuple[str, ...]] = set()
-        self._stored_failures: set[tuple[str, ...]] = set()
-        """The failures for which the directory of a simulated run has been kept."""
+        self._findings = _Findings(store.entries)
         self._awaiting_retry: dict[tuple[str, int], JournalEntry] = {}
-        for entry in store.entries:
-            self._track(entry)
+        """The first attempts of the runs that are queued again, by cell and number."""
 
     def run(self, planned: Iterable[PlannedRun], reserve_s: float = 0.0) -> None:
         """Executes the runs that are not in the journal yet, until only `reserve_s` of the budget is left."""
@@ -90,26 +132,21 @@ class Scheduler:
             for run, entry in self._runners.run(self._take(queue, reserve_s), simulated=first.is_simulated):
                 if _needs_retry(run, entry):
                     self._queue_retry(queue, run, entry)
-                elif run.is_simulated and self._is_stored_twice(entry):
+                elif run.is_simulated and self._findings.is_stored_twice(entry):
                     shutil.rmtree(run.folder, ignore_errors=True)
                     self._record(msgspec.structs.replace(entry, run=None))
                 else:
                     self._record(entry)
 
-    def _queue_retry(self, queue: deque[PlannedRun], run: PlannedRun, entry: JournalEntry) -> None:
-        self._awaiting_retry[run_id(entry)] = entry
-        retry = run.retry(f"{entry.outcome}: {entry.reason or entry.failures[0].text}")
-        if entry.build_failed:  # the retry decides whether the cell's other runs are needed
-            queue.appendleft(retry)
-        else:
-            queue.append(retry)
-
-    def _is_stored_twice(self, entry: JournalEntry) -> bool:
-        """Returns True if a run was stored while other workers stored runs for all of its failures."""
-        is_first_reproduction = entry.expected and entry.cell not in self._cells_with_expected_failure
-        if not entry.run or is_first_reproduction:
-            return False
-        return _failure_keys(entry) <= self._stored_failures
+    def _peek(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
+        """Returns the first queued run that is still needed and fits into the remaining time."""
+        if self._progress.interrupted():
+            return None
+        available_s = self._progress.time_left_s() - reserve_s
+        for run in queue:
+            if not self._findings.has_cell_ended(run) and min_duration_s(run.experiment) <= available_s:
+                return run
+        return None
 
     def _take(self, queue: deque[PlannedRun], reserve_s: float) -> Iterator[PlannedRun]:
         """Removes and yields one run after another, each updated with what the night has found so far."""
@@ -120,48 +157,26 @@ class Scheduler:
                 known = still_failing(self._store.entries, run.cell)
                 run = replace(run, search=run.search._replace(seconds=seconds, record=load_record(run), known=known))
             if not run.canary:
-                stored = frozenset(self._stored_failures)
+                stored = frozenset(self._findings.stored_failures)
                 run = replace(run, keep_failing=True, keep_valid=self._keep_valid, stored_failures=stored)
             yield run
 
-    def _peek(self, queue: deque[PlannedRun], reserve_s: float) -> PlannedRun | None:
-        """Returns the first queued run that is still needed and fits into the remaining time."""
-        if self._progress.interrupted():
-            return None
-        available_s = self._progress.time_left_s() - reserve_s
-        for run in queue:
-            if not self._has_cell_ended(run) and min_duration_s(run.experiment) <= available_s:
-                return run
-        return None
-
-    def _has_cell_ended(self, run: PlannedRun) -> bool:
-        if run.canary:
-            return self._canary_found
-        never_starts = run.cell in self._cells_with_start_failure and run.cell not in self._cells_that_started
-        return never_starts or run.cell in self._cells_with_expected_failure
+    def _queue_retry(self, queue: deque[PlannedRun], run: PlannedRun, entry: JournalEntry) -> None:
+        self._awaiting_retry[run_id(entry)] = entry
+        retry = run.retry(f"{entry.outcome}: {entry.reason or entry.failures[0].text}")
+        if entry.build_failed:  # the retry decides whether the cell's other runs are needed
+            queue.appendleft(retry)
+        else:
+            queue.append(retry)
 
     def _record(self, entry: JournalEntry) -> None:
         self._store.add(entry)
         self._awaiting_retry.pop(run_id(entry), None)
-        new_failures = _failure_keys(entry) - self._seen_failures
+        new_failures = _failure_keys(entry) - self._findings.failures
         if not entry.canary and (new_failures or entry.outcome in RETRIED):
             details = "; ".join(group.title for group in entry.groups) or entry.reason
             self._progress.echo(f"{entry.outcome}: {entry.cell}, seed {entry.seed}: {details}")
-        self._track(entry)
-
-    def _track(self, entry: JournalEntry) -> None:
-        if entry.canary:
-            self._canary_found |= entry.outcome is Outcome.INVALID
-            return
-        if entry.has_verdict and entry.build_failed:
-            self._cells_with_start_failure.add(entry.cell)
-        elif entry.has_verdict:
-            self._cells_that_started.add(entry.cell)
-        if entry.expected:
-            self._cells_with_expected_failure.add(entry.cell)
-        self._seen_failures |= _failure_keys(entry)
-        if entry.run and entry.simulated:  # a stored real run is no substitute: it does not replay exactly
-            self._stored_failures |= _failure_keys(entry)
+        self._findings.add(entry)
 
 
 def _needs_retry(run: PlannedRun, entry: JournalEntry) -> bool:
@@ -169,7 +184,3 @@ def _needs_retry(run: PlannedRun, entry: JournalEntry) -> bool:
         return False
     servers_did_not_start = entry.build_failed and not run.is_simulated
     return servers_did_not_start or entry.outcome in RETRIED
-
-
-def _failure_keys(entry: JournalEntry) -> set[tuple[str, ...]]:
-    return {group.primary.group_key for group in entry.groups}

@@ -1,13 +1,14 @@
 """Compares a nightly result with earlier ones. A difference that chance could explain is not reported as a change.
 
-Each failure of the current result becomes a `CurrentFailure`, with a `Status` such as NEW or KNOWN. Each earlier
-failure that did not recur becomes an `AbsentFailure`, and fix_detection.py decides whether it is fixed.
+A failure is a `FailureGroup`: the symptoms of one bug, each a `Failure`, of which the `primary` one gives it its name.
+Its *period* is the runs since it began or last came back. `compare_results` takes these steps:
 
-On real nodes, a cell may be a search (`raftstorm explore`). A search tells its bugs apart, ranks and counts them
-itself, and what it has stored takes precedence over what its few kept runs would show.
-
-A `Failure` is one symptom, and a `FailureGroup` the symptoms of one run that belong together. failure_signature.py
-defines both, and how they are compared. Only a failure that a search has found has a `trigger`.
+1. Merge tonight's failures that bisection has traced to the same commit.
+2. Find where each began, which gives its `Status`. If commit A passed and B fails, it is NEW, and KNOWN the night
+   after. If C then passes often enough to prove a fix, and D fails, it is BACK.
+3. Describe it as a `CurrentFailure`, from tonight's runs. If a search (`raftstorm explore`) has found it, the search's
+   own counts take precedence, because a night keeps only a few of its runs.
+4. Describe each earlier failure that has not recurred as an `AbsentFailure`, with the *clean* runs that lack it.
 
 A *short schedule* is the schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
@@ -17,7 +18,7 @@ from __future__ import annotations
 from collections.abc import Collection, Container, Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from enum import StrEnum
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 import msgspec
 
@@ -166,14 +167,17 @@ def groups_in(runs: Iterable[JournalEntry]) -> list[FailureGroup]:
 
 
 def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], expected: Sequence[str]) -> Comparison:
-    """Classifies the failures of `current`. The `earlier` results are in chronological order."""
+    """The `earlier` results are in chronological order. `expected` has the patterns of known failures."""
+    all_results = [*earlier, current]
     past_runs = distinct_runs(run for result in earlier for run in result.conclusive)
+    comparable_nights = _comparable_nights(current, earlier)
     groups = groups_in(current.conclusive)
     expected_tonight = expected_groups(groups, expected)
     failures = []
-    for merged in merge_by_first_bad_commit(groups, [*earlier, current], expected_tonight):
-        is_expected = any(group.primary == merged.primary for group in expected_tonight)
-        failures.append(_current_failure(merged, current, earlier, past_runs, is_expected))
+    for group in merge_by_first_bad_commit(groups, all_results, expected_tonight):
+        origin = _find_origin(group, current, past_runs, comparable_nights)
+        is_expected = any(group.primary == expected_group.primary for expected_group in expected_tonight)
+        failures.append(_describe(group, current, origin, latest_bisection(group, all_results), is_expected))
     periods = absent_periods(current, earlier, expected)
     absent = [_absent_failure(period, expected) for period in periods if period.clean]
     return Comparison(
@@ -185,6 +189,12 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     )
 
 
+def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[JournalEntry]]:
+    """Returns the runs of each earlier result whose cells ran again, with the same system."""
+    cells = {(run.cell, run.tested.system) for run in current.conclusive}
+    return [[run for run in result.conclusive if (run.cell, run.tested.system) in cells] for result in earlier]
+
+
 def _unmatched_patterns(patterns: Sequence[str], groups: list[FailureGroup], runs: Sequence[JournalEntry]) -> list[str]:
     expected_by_cells = []
     for run in runs:
@@ -192,38 +202,132 @@ def _unmatched_patterns(patterns: Sequence[str], groups: list[FailureGroup], run
     return [pattern for pattern in patterns if not expected_groups(groups + expected_by_cells, [pattern])]
 
 
-class _Urgency(NamedTuple):
-    """A sort key for a night's failures. The lowest is listed first."""
-
-    is_expected: bool
-    status: int
-    lacks_schedule: bool
-    severity: Severity | tuple[()]
-    negated_rate: float = 0.0
-    signature: tuple[Failure, ...] = ()
+# Step 1: merge failures.
 
 
-def _urgency(failure: CurrentFailure) -> _Urgency:
-    is_from_search = bool(failure.trigger)
-    urgency = _Urgency(
-        is_expected=failure.expected,
-        status=list(Status).index(failure.status),
-        lacks_schedule=is_from_search and failure.shrunk_size is None,
-        severity=failure.severity or (),
-    )
-    if is_from_search:  # ties keep the order in which the search ranked its bugs
-        return urgency
-    return urgency._replace(negated_rate=-failure.seen / failure.of, signature=(failure.failure,))
+def merge_by_first_bad_commit(
+    groups: Sequence[FailureGroup], results: Sequence[NightlyResult], expected: Container[FailureGroup]
+) -> list[FailureGroup]:
+    """Merges the failures that have the same first bad commit, but never an expected with an unexpected one."""
+    by_cause: dict[Hashable, list[FailureGroup]] = {}
+    for group in groups:
+        bisection = latest_bisection(group, results)
+        cause: Hashable = group  # without a first bad commit, the failure stays alone
+        if bisection is not None and bisection.found_first_bad_commit:
+            cause = (bisection.bad, group.primary.system, group.primary.pattern, group in expected)
+        by_cause.setdefault(cause, []).append(group)
+    steps = [step for result in results for step in result.bisections]
+    return [_merge_under_best_name(same_cause, steps) for same_cause in by_cause.values()]
 
 
-def _current_failure(
+def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> Bisection | None:
+    """Returns the last step of a failure's bisection, unless the failure has been fixed since and has come back."""
+    steps = [(night, step) for night in results for step in night.bisections if _is_about(step, group)]
+    if not steps:
+        return None
+    night, last_step = steps[-1]
+    bisected_run = next((run for run in night.runs if run.shows(group)), None)
+    period = latest_period(group, [result.conclusive for result in results])
+    return last_step if period is not None and bisected_run in period.affected else None
+
+
+def _is_about(step: Bisection, group: FailureGroup) -> bool:
+    """Returns whether a bisection concerns a failure.
+
+    Earlier releases stored no site for a crash, and `has_name_of` lets such a crash match every other."""
+    return step.failure.has_name_of(group.primary) and step.failure.pattern == group.primary.pattern
+
+
+def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:
+    """Names the result after a violated invariant if possible, and after a stall only as a last resort."""
+    if len(groups) == 1:
+        return groups[0]
+
+    def best_first(group: FailureGroup) -> tuple[bool, bool, int]:
+        violates_invariant = bool(group.primary.rule)
+        first_step = next(index for index, step in enumerate(steps) if _is_about(step, group))
+        return not violates_invariant, is_stall(group.primary), first_step  # the last keeps the name stable
+
+    return combine_groups(sorted(groups, key=best_first))
+
+
+# Step 2: find where a failure began.
+
+
+class _Origin(NamedTuple):
+    status: Status
+    first_run: JournalEntry
+    """The run in which the failure first occurred, or came back."""
+    previous_revision: Revision | None
+
+
+def _find_origin(
     group: FailureGroup,
     current: NightlyResult,
-    earlier: Sequence[NightlyResult],
     past_runs: Sequence[JournalEntry],
-    is_expected: bool,
+    comparable_nights: Sequence[Sequence[JournalEntry]],
+) -> _Origin:
+    failing_tonight = _failing_runs(group, current.conclusive)
+    past_evidence = [run for run in past_runs if run.could_show(group)]
+    failing_before = [run for run in past_evidence if run.shows(group)]
+
+    def origin(status: Status, runs: Sequence[JournalEntry]) -> _Origin:
+        return _Origin(status, runs[0], _previous_revision(runs[0], past_evidence))
+
+    if failing_before and not _no_longer_needs_fault(group, past_evidence, failing_tonight):
+        period = latest_period(group, comparable_nights)
+        if period is None:  # it occurred only in cells that no longer run
+            return origin(Status.KNOWN, failing_before)
+        if failing_after_fix := period.returns_in(failing_tonight):
+            return origin(Status.BACK, failing_after_fix)
+        return origin(Status.KNOWN, period.failing)
+
+    # This is its first occurrence.
+    cells = {run.cell for run in failing_tonight}
+    baseline = [run for run in past_evidence if run.cell in cells]
+    if not baseline:
+        return origin(Status.FOUND, failing_tonight)
+    failing_in_new_version = runs_of_new_versions(failing_tonight, baseline)
+    if failing_in_new_version and known_versions(baseline):
+        return origin(Status.NEW, failing_in_new_version)
+    return origin(Status.RARE, failing_tonight)
+
+
+def _failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> list[JournalEntry]:
+    """Selects among one night's runs. Unlike `run.shows`, this keeps apart the bugs that a search has separated."""
+    return [run for run in runs if any(group.is_same(run_group) for run_group in run.groups)]
+
+
+def _no_longer_needs_fault(group: FailureGroup, past: Sequence[JournalEntry], tonight: Sequence[JournalEntry]) -> bool:
+    """Returns True if a failure that always came after a fault now occurs without one. That makes it another bug."""
+    past_circumstances = _circumstances(group, past)
+    always_needed_fault = bool(past_circumstances) and NO_FAULT not in past_circumstances
+    return always_needed_fault and NO_FAULT in _circumstances(group, tonight)
+
+
+def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
+    """Maps each circumstance under which these runs showed a failure to the first such run that was stored."""
+    runs: dict[str, str | None] = {}
+    for run in failing:
+        for symptom, circumstance in run.circumstances:
+            if symptom.pattern == group.primary.pattern and group.includes(symptom):
+                runs[circumstance] = runs.get(circumstance) or run.run
+    return runs
+
+
+def _previous_revision(first: JournalEntry, past_runs: Sequence[JournalEntry]) -> Revision | None:
+    """Returns the revision that the same cell tested before the run `first`, if it was a different one."""
+    before = past_runs[: past_runs.index(first)] if first in past_runs else past_runs
+    previous = next((run.tested for run in reversed(before) if run.cell == first.cell), None)
+    return None if previous is None or version_key(previous) == version_key(first.tested) else previous
+
+
+# Step 3: describe and rank it.
+
+
+def _describe(
+    group: FailureGroup, current: NightlyResult, origin: _Origin, bisection: Bisection | None, is_expected: bool
 ) -> CurrentFailure:
-    relevant_past = [run for run in past_runs if run.could_show(group)]
     failing = _failing_runs(group, current.conclusive)
     examples = _examples(group, failing)
     example, example_group = examples[0]
@@ -231,20 +335,18 @@ def _current_failure(
     seen, total = _count_failing_runs(group, [run for run in current.conclusive if run.cell in cells])
     circumstances = _circumstances(group, failing)
     shrink_error = next((run.shrink_error for run in failing if run.shrink_error), None)
-    period = latest_period(group, _comparable_nights(current, earlier))
-    status, first = _classify(group, failing, period, relevant_past)
     failure = CurrentFailure(
-        status=Status.KNOWN if is_expected else status,
+        status=Status.KNOWN if is_expected else origin.status,
         failure=group.primary,
         evidence=group.evidence,
         expected=is_expected,
         cells=cells,
         seen=seen,
         of=total,
-        first_seen=first.ended,
-        since=first.tested,
-        before=_previous_revision(first, relevant_past),
-        bisection=latest_bisection(group, [*earlier, current]),
+        first_seen=origin.first_run.ended,
+        since=origin.first_run.tested,
+        before=origin.previous_revision,
+        bisection=bisection,
         text=example_group.brief,
         cause=example_group.cause,
         events=example_group.events,
@@ -257,6 +359,31 @@ def _current_failure(
         patterns=tuple(_patterns(group.primary, circumstances)),
     )
     return _with_search_results(failure, example, failing)
+
+
+def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tuple[JournalEntry, FailureGroup]]:
+    """Returns the runs that show this failure under the same name, each with its own group for it.
+
+    Stored runs come first, and among those the shrunk ones."""
+    key = group.primary.group_key
+    runs = sorted(failing, key=lambda run: (run.run is None, run.shrunk_size is None))
+    return [(run, own) for run in runs for own in run.groups if own.primary.group_key == key]
+
+
+def _count_failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> tuple[int, int]:
+    """Returns how many runs showed a failure, and out of how many.
+
+    A short schedule fails more often than regular runs, so its replays count only if no regular run failed."""
+    regular_runs = [run for run in runs if run.schedule is None]
+    counted_runs = regular_runs if _failing_runs(group, regular_runs) else runs
+    return len(_failing_runs(group, counted_runs)), len(counted_runs)
+
+
+def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
+    """Returns the narrowest `expected` patterns that cover a failure under these circumstances."""
+    if NO_FAULT in circumstances:  # what needs no fault also occurs with one, so the pattern cannot be narrowed
+        return [narrowest_pattern(failure, "")]
+    return [narrowest_pattern(failure, circumstance) for circumstance in circumstances]
 
 
 def _with_search_results(
@@ -284,84 +411,17 @@ def _with_search_results(
     )
 
 
-def _examples(group: FailureGroup, failing: Sequence[JournalEntry]) -> list[tuple[JournalEntry, FailureGroup]]:
-    """Returns the runs that show this failure under the same name, each with its own group for it.
-
-    Stored runs come first, and among those the shrunk ones."""
-    key = group.primary.group_key
-    runs = sorted(failing, key=lambda run: (run.run is None, run.shrunk_size is None))
-    return [(run, own) for run in runs for own in run.groups if own.primary.group_key == key]
-
-
-def _failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> list[JournalEntry]:
-    return [run for run in runs if any(group.is_same(run_group) for run_group in run.groups)]
+def _urgency(failure: CurrentFailure) -> tuple[Any, ...]:
+    """Returns a sort key. The lowest is listed first."""
+    is_from_search = bool(failure.trigger)
+    lacks_schedule = is_from_search and failure.shrunk_size is None
+    # The sort is stable, so ties keep the order in which a search ranked its bugs.
+    most_frequent_first = (0.0,) if is_from_search else (-failure.seen / failure.of, failure.failure)
+    status_rank = list(Status).index(failure.status)
+    return failure.expected, status_rank, lacks_schedule, failure.severity or (), most_frequent_first
 
 
-def _count_failing_runs(group: FailureGroup, runs: Sequence[JournalEntry]) -> tuple[int, int]:
-    """Returns how many runs showed a failure, and out of how many.
-
-    A short schedule fails more often than regular runs, so its replays count only if no regular run failed."""
-    regular_runs = [run for run in runs if run.schedule is None]
-    counted_runs = regular_runs if _failing_runs(group, regular_runs) else runs
-    return len(_failing_runs(group, counted_runs)), len(counted_runs)
-
-
-def _circumstances(group: FailureGroup, failing: Sequence[JournalEntry]) -> dict[str, str | None]:
-    """Maps each circumstance under which these runs showed a failure to the first such run that was stored."""
-    runs: dict[str, str | None] = {}
-    for run in failing:
-        for symptom, circumstance in run.circumstances:
-            if symptom.pattern == group.primary.pattern and group.includes(symptom):
-                runs[circumstance] = runs.get(circumstance) or run.run
-    return runs
-
-
-def _patterns(failure: Failure, circumstances: Collection[str]) -> list[str]:
-    """Returns the narrowest `expected` patterns that cover a failure under these circumstances."""
-    if NO_FAULT in circumstances:  # what needs no fault also occurs with one, so the pattern cannot be narrowed
-        return [narrowest_pattern(failure, "")]
-    return [narrowest_pattern(failure, circumstance) for circumstance in circumstances]
-
-
-def _classify(
-    group: FailureGroup,
-    failing: Sequence[JournalEntry],
-    period: FailurePeriod | None,
-    past_runs: Sequence[JournalEntry],
-) -> tuple[Status, JournalEntry]:
-    """Returns the status of a failure and the run in which it appeared.
-
-    `failing` has tonight's runs that show it. `period` is its record before tonight, in the cells that still run."""
-    past_failing = [run for run in past_runs if run.shows(group)]
-    if not past_failing:
-        return _classify_first_occurrence(failing, past_runs)
-    past_circumstances = _circumstances(group, past_runs)
-    always_needed_fault = past_circumstances and NO_FAULT not in past_circumstances
-    if always_needed_fault and NO_FAULT in _circumstances(group, failing):  # without a fault, it is another bug
-        return _classify_first_occurrence(failing, past_runs)
-    if period is None:
-        return Status.KNOWN, past_failing[0]
-    returned = period.returns_in(failing)
-    return (Status.BACK, returned[0]) if returned else (Status.KNOWN, period.failing[0])
-
-
-def _classify_first_occurrence(
-    failing: Sequence[JournalEntry], past_runs: Sequence[JournalEntry]
-) -> tuple[Status, JournalEntry]:
-    """Classifies a failure that has not occurred before. It is NEW only if the version is known to have changed."""
-    cells = {run.cell for run in failing}
-    baseline = [run for run in past_runs if run.cell in cells]
-    if not baseline:
-        return Status.FOUND, failing[0]
-    changed = runs_of_new_versions(failing, baseline)
-    return (Status.NEW, changed[0]) if changed and known_versions(baseline) else (Status.RARE, failing[0])
-
-
-def _previous_revision(first: JournalEntry, past_runs: Sequence[JournalEntry]) -> Revision | None:
-    """Returns the revision that the same cell tested before the run `first`, if it was a different one."""
-    before = past_runs[: past_runs.index(first)] if first in past_runs else past_runs
-    previous = next((run.tested for run in reversed(before) if run.cell == first.cell), None)
-    return None if previous is None or version_key(previous) == version_key(first.tested) else previous
+# Step 4: the failures that have not recurred.
 
 
 def absent_periods(
@@ -375,7 +435,7 @@ def absent_periods(
         if any(group.matches(current_group) for current_group in current_groups):
             continue
         period = latest_period(group, nights)
-        if period is not None and period.runs_missing:
+        if period is not None and period.runs_missing:  # the clean runs so far do not prove a fix
             cells = {run.cell for run in period.failing}
             period.add_clean_night([run for run in current.runs if run.cell in cells and run.could_show(group)])
             yield period
@@ -392,55 +452,3 @@ def _absent_failure(period: FailurePeriod, expected: Sequence[str]) -> AbsentFai
         clean=clean,
         more=period.runs_missing,
     )
-
-
-def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult]) -> list[list[JournalEntry]]:
-    """Returns the runs of each earlier result whose cells ran again, with the same system."""
-    cells = {(run.cell, run.tested.system) for run in current.conclusive}
-    return [[run for run in result.conclusive if (run.cell, run.tested.system) in cells] for result in earlier]
-
-
-def _is_about(step: Bisection, group: FailureGroup) -> bool:
-    """Returns whether a bisection concerns a failure.
-
-    Earlier releases stored no site for a crash, and `has_name_of` lets such a crash match every other."""
-    return step.failure.has_name_of(group.primary) and step.failure.pattern == group.primary.pattern
-
-
-def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> Bisection | None:
-    """Returns the last step of a failure's bisection, unless the failure has been fixed since and has come back."""
-    steps = [(night, step) for night in results for step in night.bisections if _is_about(step, group)]
-    if not steps:
-        return None
-    night, last_step = steps[-1]
-    bisected_run = next((run for run in night.runs if run.shows(group)), None)
-    period = latest_period(group, [result.conclusive for result in results])
-    return last_step if period is not None and bisected_run in period.affected else None
-
-
-def merge_by_first_bad_commit(
-    groups: Sequence[FailureGroup], results: Sequence[NightlyResult], expected: Container[FailureGroup]
-) -> list[FailureGroup]:
-    """Merges the failures that have the same first bad commit, but never an expected with an unexpected one."""
-    by_cause: dict[Hashable, list[FailureGroup]] = {}
-    for group in groups:
-        bisection = latest_bisection(group, results)
-        cause: Hashable = group  # without a first bad commit, the failure stays alone
-        if bisection is not None and bisection.found_first_bad_commit:
-            cause = (bisection.bad, group.primary.system, group.primary.pattern, group in expected)
-        by_cause.setdefault(cause, []).append(group)
-    steps = [step for result in results for step in result.bisections]
-    return [_merge_under_best_name(same_cause, steps) for same_cause in by_cause.values()]
-
-
-def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisection]) -> FailureGroup:
-    """Names the result after a violated invariant if possible, and after a stall only as a last resort."""
-    if len(groups) == 1:
-        return groups[0]
-
-    def best_first(group: FailureGroup) -> tuple[bool, bool, int]:
-        violates_invariant = bool(group.primary.rule)
-        first_step = next(index for index, step in enumerate(steps) if _is_about(step, group))
-        return not violates_invariant, is_stall(group.primary), first_step  # the last keeps the name stable
-
-    return combine_groups(sorted(groups, key=best_first))

@@ -1,9 +1,12 @@
 """Builds the plan that repeats a recorded run.
 
-A simulated run is determined by its options, seed, schedule and interactive commands. A real run is not, so the faults
-in its history become a schedule. So do those of a simulated run that is replayed on real nodes.
+1. Read the stored run, and check that the code that it names is here and trusted.
+2. Take what determines the run, in one of two ways:
+   a. A simulation that stays in the simulator repeats exactly, given its options, seed, schedule and commands.
+   b. No other replay is exact, so the faults that the run had become a schedule. A `Script` is a parsed schedule.
+3. Apply the `overrides`, which are the options that the user gives for the replay.
 
-`overrides` are the options that the user gives for the replay. The option "steered" is the stored key of --interactive.
+The option "steered" is the stored key of --interactive.
 """
 
 from __future__ import annotations
@@ -73,69 +76,31 @@ def plan_replay(folder: RunFolder, overrides: Mapping[str, Any], scratch: Path) 
     """Returns the plan for a replay, with the recorded options as defaults, and a possibly empty notice about it.
 
     `scratch` is a directory for its schedule file. Raises BadInput, CannotRun or StoreError."""
-    recording = _read_recording(folder, overrides)
-    options = _without_removed(override(recording.inherited_options, overrides), recording.experiment)
-    overrides_faults = "nemesis" in overrides or "schedule" in overrides
-    if recording.script is not None and not overrides_faults:
-        if unused := sorted(overrides.keys() & _RANDOM_FAULT_OPTIONS):
-            raise BadInput(
-                f"--{unused[0]} does not apply to recorded faults: add --nemesis to replay with random faults."
-            )
-        options |= _write_schedule(_truncate(recording.script, options["time-limit"]), scratch)
-    return _create_plan(options, overrides, recording.commands)
-
-
-def _read_recording(folder: RunFolder, overrides: Mapping[str, Any]) -> _Recording:
-    run = folder.run()
-    metadata = parse_metadata(run)
-    experiment = parse_options(run)
-    if not metadata.options:
-        raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
-    _check_files(run, overrides)
-    origin = Origin.of_run(folder)
-    inherited = _inherited_options(experiment, overrides, origin)
+    source = _StoredRun(folder)
+    _check_files(source.run_json, overrides)
+    inherited = _inherited_options(source.experiment, overrides, Origin.of_run(folder))
     _load_plugins(normalize({**inherited, **overrides}))
-    if experiment.simulated and _same_backend(experiment, overrides):
-        return _read_for_exact_replay(folder, run, overrides, origin)
-
-    script, length_s = _recorded_timeline(folder, run, experiment, metadata)
-    options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
-    options["time-limit"] = length_s
-    if not experiment.simulated:
-        if _tore_at_any_byte(run, folder):
-            script = replace(script, faults=tuple(replace(fault, any_byte=True) for fault in script.faults))
-        if metadata.phase(final_restart.PHASE) is not None:
-            options["final-restart"] = True  # a schedule turns it off by default
-    return _Recording(experiment, options, script)
-
-
-def _read_for_exact_replay(
-    folder: RunFolder, run: Mapping[str, Any], overrides: Mapping[str, Any], origin: Origin
-) -> _Recording:
-    metadata = parse_metadata(run)
-    simulation = _simulation_record(folder, run)
-    experiment = parse_options({**run, "options": simulation.options})  # before the swarm's random choices
-    options = _inherited_options(experiment, overrides, origin) | {"steered": _is_interactive(run)}
-    script = None if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
-    if _is_interactive(run):
-        commands = _commands_with_final_stop(simulation, metadata)
+    if source.experiment.simulated and _same_backend(source.experiment, overrides):
+        recording = _read_simulation_inputs(source, overrides)
     else:
-        commands = _stop_if_ended_early(simulation, metadata)
-    if "time-limit" in overrides:  # the user's limit replaces the recorded stop
-        commands = tuple(command for command in commands if command.words != _STOP)
-    return _Recording(experiment, options, script, commands)
+        recording = _read_faults(source, inherited)
+    return _create_plan(_final_options(recording, overrides, scratch), overrides, recording.commands)
 
 
-def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
-    """Returns True if the run's power failures tore writes at any byte, as in release 0.7 and replays of its runs."""
-    recorded = (mapping(event.value).get(SEMANTICS) for event in folder.history().nemesis)
-    return str(run.get("version")).startswith("0.7.") or LINUX_ANY_BYTE in recorded
+# Step 1: read and check the stored run.
 
 
-def _is_interactive(run: Mapping[str, Any]) -> bool:
-    has_option = mapping(run.get("options")).get("steered")
-    has_commands = mapping(run.get("simulation")).get("by_hand")  # a reopened simulation lacks the option
-    return bool(has_option or has_commands)
+class _StoredRun:
+    def __init__(self, folder: RunFolder) -> None:
+        self.folder = folder
+        self.run_json = folder.run()
+        self.metadata = parse_metadata(self.run_json)
+        self.experiment = parse_options(self.run_json)
+        if not self.metadata.options:
+            raise BadInput(f"{folder.name} cannot be replayed: its run.json does not contain the options.")
+        has_option = mapping(self.run_json.get("options")).get("steered")  # a reopened simulation lacks it
+        has_commands = mapping(self.run_json.get("simulation")).get("by_hand")
+        self.was_interactive = bool(has_option or has_commands)
 
 
 def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
@@ -154,21 +119,45 @@ def _check_files(run: Mapping[str, Any], overrides: Mapping[str, Any]) -> None:
             )
 
 
-def _load_plugins(options: Mapping[str, Any]) -> None:
-    """Makes the faults in the user's own files available, since the recording refers to them by name."""
-    select_plugins({key: options[key] for key in ("system", "plugin") if options[key] not in (NONE, [NONE])})
-
-
-def _same_backend(experiment: Experiment, overrides: Mapping[str, Any]) -> bool:
-    return bool(overrides.get("cluster", experiment.cluster) == experiment.cluster)
-
-
 def _inherited_options(experiment: Experiment, overrides: Mapping[str, Any], origin: Origin) -> dict[str, Any]:
     """Returns the recorded options. Raises UntrustedCode."""
     dropped = NOT_REPLAYED if _same_backend(experiment, overrides) else NOT_REPLAYED | set(BACKEND_OPTIONS)
     options = {name: value for name, value in msgspec.to_builtins(experiment).items() if name not in dropped}
     require_trusted(options, overrides, origin)
     return options
+
+
+def _same_backend(experiment: Experiment, overrides: Mapping[str, Any]) -> bool:
+    return bool(overrides.get("cluster", experiment.cluster) == experiment.cluster)
+
+
+def _load_plugins(options: Mapping[str, Any]) -> None:
+    """Makes the faults in the user's own files available, since the recording refers to them by name."""
+    select_plugins({key: options[key] for key in ("system", "plugin") if options[key] not in (NONE, [NONE])})
+
+
+def _stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:
+    nodes = [node.name for node in metadata.nodes] or node_names(experiment)
+    recorded = [TopologyNode(node.name, node.role, node.clients) for node in metadata.topology]
+    bounds = Bounds(tuple(nodes), MAX_SECONDS, topology=Topology(recorded) if recorded else None)
+    return read_script(str(folder.path / SCHEDULE), bounds)
+
+
+# Step 2a: the inputs of a simulation.
+
+
+def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) -> _Recording:
+    simulation = _simulation_record(source.folder, source.run_json)
+    requested = parse_options({**source.run_json, "options": simulation.options})  # before the swarm's random choices
+    options = _inherited_options(requested, overrides, Origin.of_run(source.folder))
+    script = None if requested.schedule is None else _stored_schedule(source.folder, requested, source.metadata)
+    if source.was_interactive:
+        commands = _commands_with_final_stop(simulation, source.metadata)
+    else:
+        commands = _stop_if_ended_early(simulation, source.metadata)
+    if "time-limit" in overrides:  # the user's limit replaces the recorded stop
+        commands = tuple(command for command in commands if command.words != _STOP)
+    return _Recording(requested, options | {"steered": source.was_interactive}, script, commands)
 
 
 def _simulation_record(folder: RunFolder, run: Mapping[str, Any]) -> _SimulationRecord:
@@ -200,22 +189,29 @@ def _stop_at(at_ns: int) -> RecordedCommand:
     return RecordedCommand(event=0, at_ns=at_ns, words=_STOP)
 
 
-def _stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:
-    nodes = [node.name for node in metadata.nodes] or node_names(experiment)
-    recorded = [TopologyNode(node.name, node.role, node.clients) for node in metadata.topology]
-    bounds = Bounds(tuple(nodes), MAX_SECONDS, topology=Topology(recorded) if recorded else None)
-    return read_script(str(folder.path / SCHEDULE), bounds)
+# Step 2b: the faults that a run had.
 
 
-def _recorded_timeline(
-    folder: RunFolder, run: Mapping[str, Any], experiment: Experiment, metadata: RunMetadata
-) -> tuple[Script, float]:
+def _read_faults(source: _StoredRun, inherited: Mapping[str, Any]) -> _Recording:
+    script, length_s = _recorded_timeline(source)
+    options = {name: value for name, value in inherited.items() if name not in _SIMULATOR_OPTIONS}
+    options["time-limit"] = length_s
+    if not source.experiment.simulated:
+        if _tore_at_any_byte(source.run_json, source.folder):
+            script = replace(script, faults=tuple(replace(fault, any_byte=True) for fault in script.faults))
+        if source.metadata.phase(final_restart.PHASE) is not None:
+            options["final-restart"] = True  # a schedule turns it off by default
+    return _Recording(source.experiment, options, script)
+
+
+def _recorded_timeline(source: _StoredRun) -> tuple[Script, float]:
     """Returns the faults to replay and the length of the main phase in seconds."""
+    folder, experiment, metadata = source.folder, source.experiment, source.metadata
     history = folder.history()
-    begins_ns, ends_ns = fault_period(run, history, experiment)
+    begins_ns, ends_ns = fault_period(source.run_json, history, experiment)
     length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
     stored = Script() if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
-    had_only_scripted_faults = not _is_interactive(run) and not metadata.manual_faults
+    had_only_scripted_faults = not source.was_interactive and not metadata.manual_faults
     if experiment.schedule is not None and had_only_scripted_faults:  # otherwise only the history has all faults
         if stored.has_conditions:
             return _as_far_as_played(stored, history, length_s)
@@ -245,11 +241,41 @@ def _as_far_as_played(script: Script, history: History, length_s: float) -> tupl
     return replace(script, faults=faults, timed_commands=timed), max(end_s, SLOWER_MACHINE_FACTOR * length_s)
 
 
+def _tore_at_any_byte(run: Mapping[str, Any], folder: RunFolder) -> bool:
+    """Returns True if the run's power failures tore writes at any byte, as in release 0.7 and replays of its runs."""
+    recorded = (mapping(event.value).get(SEMANTICS) for event in folder.history().nemesis)
+    return str(run.get("version")).startswith("0.7.") or LINUX_ANY_BYTE in recorded
+
+
+# Step 3: apply the overrides.
+
+
+def _final_options(recording: _Recording, overrides: Mapping[str, Any], scratch: Path) -> dict[str, Any]:
+    options = _without_removed(override(recording.inherited_options, overrides), recording.experiment)
+    if recording.script is None or "nemesis" in overrides or "schedule" in overrides:
+        return options
+    if unused := sorted(overrides.keys() & _RANDOM_FAULT_OPTIONS):
+        raise BadInput(f"--{unused[0]} does not apply to recorded faults: add --nemesis to replay with random faults.")
+    script = _truncate(recording.script, options["time-limit"])
+    if script == Script():
+        return options | {"nemesis": NONE}
+    write_atomically(scratch / SCHEDULE, write_script(script).encode())  # so that it is validated like any schedule
+    return options | {"schedule": str(scratch / SCHEDULE)}
+
+
 def _without_removed(options: Mapping[str, Any], recorded: Experiment) -> dict[str, Any]:
     """Leaves out the recorded options that the user has removed with "none", as in `--bug none`."""
     removable = {"bug", *explicit_options(msgspec.to_builtins(recorded))}
     removed = {name for name in removable if options.get(name) == NONE}
     return {name: value for name, value in options.items() if name not in removed}
+
+
+def _truncate(script: Script, length_s: float) -> Script:
+    return Script(
+        tuple(replace(each, until_s=min(each.until_s, length_s)) for each in script.faults if each.at_s < length_s),
+        tuple(each for each in script.operations if each.time < length_s * NS),
+        tuple(each for each in script.timed_commands if each.at_s < length_s),
+    )
 
 
 def _create_plan(
@@ -265,19 +291,3 @@ def _create_plan(
         schedule = None
     experiment = msgspec.structs.replace(plan.experiment, steered=options.get("steered", False), schedule=schedule)
     return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice
-
-
-def _truncate(script: Script, length_s: float) -> Script:
-    return Script(
-        tuple(replace(each, until_s=min(each.until_s, length_s)) for each in script.faults if each.at_s < length_s),
-        tuple(each for each in script.operations if each.time < length_s * NS),
-        tuple(each for each in script.timed_commands if each.at_s < length_s),
-    )
-
-
-def _write_schedule(script: Script, scratch: Path) -> dict[str, Any]:
-    """Writes the script to a file, so that it is validated like any schedule. Returns the options that load it."""
-    if script == Script():
-        return {"nemesis": NONE}
-    write_atomically(scratch / SCHEDULE, write_script(script).encode())
-    return {"schedule": str(scratch / SCHEDULE)}
