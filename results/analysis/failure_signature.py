@@ -1,12 +1,19 @@
 """Failure signatures, and the grouping of anomalies by root cause.
 
-One bug usually trips several checkers. A `Failure` is the signature of one such symptom. It never contains a seed, key
-or time, so it can be compared across runs. A `FailureGroup` holds all symptoms of one bug, and is what users see as
-"one failure".
+One bug usually trips several checkers. This file defines three types, reads them from a verdict, and groups them:
 
-A failure's *name* is the invariant that it violates or, if that is unknown, its workload and kind of anomaly. In one
-run, failures are compared exactly, by `group_key`. Runs and releases differ in what they know about a failure, so the
-methods that compare across them let an empty field match any value.
+    Failure           the signature of one symptom. It has no seed, key or time, so it can be compared across runs
+    ObservedFailure   a signature with its texts from one run
+    FailureGroup      all symptoms of one bug, which users see as "one failure"
+
+A signature's *name* is its system with the violated invariant or, if that is unknown, with the workload and the kind of
+anomaly. Its *details* are the crash site and the trigger. Runs and releases differ in what they know, so two fields
+*agree* if they are equal or one is unknown. Signatures are compared in three ways:
+
+    equal `group_key`   the name, details and `--expected` pattern are equal. This merges symptoms within a run
+    `has_name_of`       the name is equal and the details agree, as when two checkers find one invariant violated
+    `may_be`            the checker and kind are equal, and the invariant and details agree, as when two runs have a
+                        stale read and only one knows why
 
 A `run` argument is the content of run.json, of which only the system's name is used.
 """
@@ -60,19 +67,6 @@ _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 """Earlier releases gave this site to crashes whose error they did not recognize."""
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
 _NO_CAUSE: Final = Cause(rule="", text="", claims=())
-
-
-def _agree(one: str, other: str) -> bool:
-    """Returns True if two fields are equal, or if either is unknown."""
-    return one == other or not one or not other
-
-
-def _triggers_agree(one: str, other: str) -> bool:
-    if _agree(one, other) or UNKNOWN in (one, other):
-        return True
-    # For a network or process fault, earlier releases stored a term that is no class, such as "failover". So that
-    # class agrees with any such term.
-    return {one, other}.intersection(CLASSES) == {NETWORK_OR_PROCESS}
 
 
 class Failure(msgspec.Struct, frozen=True, order=True):
@@ -141,6 +135,19 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def __str__(self) -> str:
         what = f"{invariant_title(self.rule)} ({self.kind})" if self.rule else self.kind
         return f"{what}, {self.workload or self.checker}"
+
+
+def _agree(one: str, other: str) -> bool:
+    """Returns True if two fields are equal, or if either is unknown."""
+    return one == other or not one or not other
+
+
+def _triggers_agree(one: str, other: str) -> bool:
+    if _agree(one, other) or UNKNOWN in (one, other):
+        return True
+    # For a network or process fault, earlier releases stored a term such as "failover" instead of the class.
+    has_earlier_term = one not in CLASSES or other not in CLASSES
+    return has_earlier_term and NETWORK_OR_PROCESS in (one, other)
 
 
 class Harm(IntEnum):
@@ -266,21 +273,22 @@ def failure(system: str, anomaly: StoredAnomaly, rule: str = "") -> Failure:
 
 
 def crash_sites(anomalies: Sequence[StoredAnomaly]) -> dict[int, str]:
-    """Maps the positions of crashes to their sites. What a process logged belongs to the crash that ended it."""
-    exits = [each.details for each in anomalies if len(listing(each.details.get("log_range"))) == 2]
-    sites = {}
-    for position, anomaly in enumerate(anomalies):
-        details = anomaly.details
-        if anomaly.kind == NODE_FAILED and details.get("site"):
-            line = whole(details.get("line")) or 0
-            enclosing = (each for each in exits if each.get("node") == details.get("node") and _is_within(line, each))
-            sites[position] = plain(next(enclosing, details).get("site"), 400)
-    return sites
+    """Maps the positions of crashes to their sites."""
+    exits = [anomaly.details for anomaly in anomalies if len(listing(anomaly.details.get("log_range"))) == 2]
 
+    def site_of(crash: Mapping[str, Any]) -> object:
+        """An error that a process logged takes the site of the exit that ended the process."""
+        for exited in exits:
+            first_line, last_line = (whole(number) or 0 for number in exited["log_range"])
+            if exited.get("node") == crash.get("node") and first_line <= (whole(crash.get("line")) or 0) <= last_line:
+                return exited.get("site")
+        return crash["site"]
 
-def _is_within(line: int, exit_details: Mapping[str, Any]) -> bool:
-    first, last = (whole(each) or 0 for each in exit_details["log_range"])
-    return first <= line <= last
+    return {
+        position: plain(site_of(anomaly.details), 400)
+        for position, anomaly in enumerate(anomalies)
+        if anomaly.kind == NODE_FAILED and anomaly.details.get("site")
+    }
 
 
 class _Anomaly(NamedTuple):
@@ -374,79 +382,42 @@ def causes_by_failure(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[Fa
 
 
 def failure_groups(run: Mapping[str, Any], verdict: AnyVerdict) -> list[FailureGroup]:
-    """Groups the anomalies of one run by root cause, or else by shared operations and circumstances.
+    """Groups the anomalies of one run by bug: first the unexpected ones, and then those of each `--expected` pattern.
 
-    Expected failures come last."""
+    1. An anomaly with a violated invariant starts as a group of its own. The others are grouped if they are related.
+    2. Groups with the same key are merged.
+    3. Groups that are only consequences of a crash or a stall are folded into it."""
     by_pattern: dict[str, list[_Anomaly]] = {"": []}
     for anomaly in _anomalies(run, decode_verdict(verdict)):
         by_pattern.setdefault(anomaly.observed.failure.pattern, []).append(anomaly)
-    return [group for anomalies in by_pattern.values() for group in _group(anomalies)]
+    result = []
+    for anomalies in by_pattern.values():
+        groups = [FailureGroup((anomaly.observed,)) for anomaly in anomalies if anomaly.observed.failure.rule]
+        groups += _group_related([anomaly for anomaly in anomalies if not anomaly.observed.failure.rule])
+        result += _fold_consequences(merge_groups(groups))
+    return result
 
 
-def _group(anomalies: Sequence[_Anomaly]) -> list[FailureGroup]:
-    """Groups the anomalies by their violated invariant, and those without one by how they are related."""
-    groups = [FailureGroup((anomaly.observed,)) for anomaly in anomalies if anomaly.observed.failure.rule]
-    unexplained = [anomaly for anomaly in anomalies if not anomaly.observed.failure.rule]
+def _group_related(anomalies: Sequence[_Anomaly]) -> list[FailureGroup]:
+    """Groups the anomalies that share a circumstance or a wrong operation, directly or through others.
+
+    The last operation of an anomaly is the one that went wrong. So the anomalies with the operations [1, 5] and [5, 9]
+    are related, but [1, 5] and [1, 7] are not: one acknowledged write can be the witness for two unrelated bugs."""
     # Anomalies in values are easier to understand than anomalies in log indexes, so they come first and name a group.
-    unexplained.sort(key=lambda anomaly: anomaly.observed.failure.checker in INDEX_CHECKERS)
-    for component in _connected_components(_related(unexplained)):
-        symptoms = tuple(unexplained[index].observed for index in component)
-        groups.append(FailureGroup(symptoms))
-    return _fold_consequences(merge_groups(groups))
-
-
-def _related(anomalies: Sequence[_Anomaly]) -> list[set[int]]:
-    """Returns a graph in which the anomalies that share a circumstance or a wrong operation are neighbours.
-
-    The last operation of an anomaly is the one that went wrong. Sharing only an earlier one means nothing, because one
-    acknowledged write can be the witness for two unrelated bugs."""
+    anomalies = sorted(anomalies, key=lambda anomaly: anomaly.observed.failure.checker in INDEX_CHECKERS)
     ending_with = {max(anomaly.operations): index for index, anomaly in enumerate(anomalies) if anomaly.operations}
-    first_with_circumstance: dict[str, int] = {}
-    neighbours: list[set[int]] = [set() for _ in anomalies]
+    with_circumstance = {anomaly.circumstance: index for index, anomaly in enumerate(anomalies)}
+    labels = list(range(len(anomalies)))  # anomalies with the same label are in the same group
     for index, anomaly in enumerate(anomalies):
-        linked = [ending_with[operation] for operation in anomaly.operations if operation in ending_with]
+        related = [ending_with[operation] for operation in anomaly.operations if operation in ending_with]
         if anomaly.circumstance:
-            linked.append(first_with_circumstance.setdefault(anomaly.circumstance, index))
-        for other in linked:
-            neighbours[index].add(other)
-            neighbours[other].add(index)
-    return neighbours
-
-
-def _connected_components(neighbours: Sequence[set[int]]) -> Iterator[list[int]]:
-    visited: set[int] = set()
-    for start in range(len(neighbours)):
-        if start not in visited:
-            visited.add(start)
-            component = [start]
-            for index in component:  # a breadth-first search, in which the list grows
-                component.extend(neighbours[index] - visited)
-                visited |= neighbours[index]
-            yield sorted(component)
-
-
-def is_stall(symptom: Failure) -> bool:
-    """Returns True if the simulator found that the cluster made no progress."""
-    return symptom.checker == SIMULATION and symptom.kind == "liveness"
-
-
-def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
-    """Folds the stalls and failed final checks of one run into its crash, or else into its first stall.
-
-    A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
-    stalls = [group for group in groups if is_stall(group.primary)]
-    crashes = [group for group in groups if group.primary.rule == CRASH]
-    if not crashes and not stalls:
-        return [*groups]
-    root = crashes[0] if crashes else stalls[0]
-
-    def is_consequence(group: FailureGroup) -> bool:
-        if group is root or group.primary.pattern != root.primary.pattern:
-            return False
-        return is_stall(group.primary) or group.primary.kind == "quiescence"  # the kind of a failed final check
-
-    combined = combine_groups([root, *filter(is_consequence, groups)])
-    return [combined if group is root else group for group in groups if not is_consequence(group)]
+            related.append(with_circumstance[anomaly.circumstance])
+        if merged_labels := {labels[other] for other in related} - {labels[index]}:
+            labels = [labels[index] if label in merged_labels else label for label in labels]
+    groups: dict[int, list[ObservedFailure]] = {}
+    for label, anomaly in zip(labels, anomalies, strict=True):
+        groups.setdefault(label, []).append(anomaly.observed)
+    return [FailureGroup(tuple(symptoms)) for symptoms in groups.values()]
 
 
 def combine_groups(groups: Iterable[FailureGroup]) -> FailureGroup:
@@ -477,6 +448,30 @@ def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
         return False
     # Sharing some symptoms is not enough: stale reads and lost writes both make log indexes go back.
     return kept.is_same(dropped) and all(kept.includes(symptom) for symptom in dropped.symptoms)
+
+
+def is_stall(symptom: Failure) -> bool:
+    """Returns True if the simulator found that the cluster made no progress."""
+    return symptom.checker == SIMULATION and symptom.kind == "liveness"
+
+
+def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
+    """Folds the stalls and failed final checks of one run into its crash, or else into its first stall.
+
+    A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
+    stalls = [group for group in groups if is_stall(group.primary)]
+    crashes = [group for group in groups if group.primary.rule == CRASH]
+    if not crashes and not stalls:
+        return [*groups]
+    root = crashes[0] if crashes else stalls[0]
+
+    def is_consequence(group: FailureGroup) -> bool:
+        if group is root or group.primary.pattern != root.primary.pattern:
+            return False
+        return is_stall(group.primary) or group.primary.kind == "quiescence"  # the kind of a failed final check
+
+    combined = combine_groups([root, *filter(is_consequence, groups)])
+    return [combined if group is root else group for group in groups if not is_consequence(group)]
 
 
 def flatten_groups(groups: Iterable[FailureGroup]) -> tuple[ObservedFailure, ...]:

@@ -1,18 +1,22 @@
 """Finds the causes of a run's anomalies, and groups the anomalies by cause.
 
-Each anomaly gets the first of these explanations that applies:
+Each step explains some anomalies, and passes the rest on. It has one section of this file.
 
-1. A violated invariant: one that the simulator reported, that one of `RULES` infers, or that a node's checker found.
-2. A circumstance, such as a failover (circumstances.py), or the hypothesis of a misreported write (hypotheses.py).
-3. The events that are related to it (ties.py), or else the statement that its cause is not known.
+1. A violated invariant, such as a read that no quorum confirmed. There is one cause for each invariant.
+2. A circumstance, such as a failover, or the hypothesis that one write was misreported. Each gets one cause.
+3. Related events, or else the statement that the cause is not known. All remaining anomalies share this cause.
 
-Outages and stalled work are explained separately. An anomaly is identified by its position in verdict.json, and a
-cause is worded for its clearest anomaly. `evidence.about(operations)` narrows the evidence to their shard.
+Outages and stalled work skip these steps, and get one cause each.
+
+A `Cause` is a text made of `claims`, with the id of the violated invariant as its `rule`. It lists its anomalies by
+their positions in verdict.json, and is worded for the first, which is the clearest. Finally it gets its *context*:
+what happened to the *suspects*, which are the nodes that may have misbehaved.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence, Set
+from dataclasses import dataclass
 from enum import IntEnum
 from itertools import product
 from typing import Final, NamedTuple
@@ -52,7 +56,7 @@ from raftstorm.results.analysis.cause.hypotheses import (
     APPLIED_TWICE,
     NEVER_APPLIED,
     REFUSED_BUT_APPLIED,
-    Explanation,
+    Hypothesis,
     explain_keys,
     hypothesis_claims,
 )
@@ -73,7 +77,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     executed_twice,
     response_of_another_command,
 )
-from raftstorm.results.analysis.cause.missed_writes import find_miss, lost_additions
+from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss, lost_additions
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
 from raftstorm.results.analysis.cause.stalled_work import stall_cause
@@ -105,15 +109,47 @@ CORRUPTING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values(
 LISTED_LAST: Final = {TWO_LEADERS: 1, LAGGING_NODE: 2}
 """The sort order of circumstances that name no fault. All others have 0 and come first, because they say more."""
 
-Causes = dict[int, Cause]
-Circumstances = dict[int, Circumstance]
-"""The keys of both are the positions of anomalies."""
+
+@dataclass(frozen=True, eq=False)
+class _Case:
+    """An anomaly that is to be explained."""
+
+    position: int
+    anomaly: StoredAnomaly
+    operations: Sequence[Operation]
+    shard: Evidence
+    """The run's evidence, narrowed to the replication group of the operations."""
+
+    def miss(self) -> Miss | None:
+        """Returns the read that failed to see a write, with that write, if the anomaly has one."""
+        return find_miss(self.anomaly.kind, self.operations, self.shard)
 
 
-class _Rank(IntEnum):
-    """The order of violations. A safety violation explains why a node crashes, and a crash why a cluster stalls."""
+def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
+    """Returns the causes of a verdict's anomalies, the most important first.
 
-    SAFETY, CRASH, STALL, INFERRED, FINAL_CHECK = range(5)
+    `stale` has the event indexes of the run's stale reads."""
+    unexplained, outages = [], []
+    for position, anomaly in enumerate(anomalies):
+        if anomaly.kind in OUTAGE_CAUSES:
+            outages.append(OUTAGE_CAUSES[anomaly.kind](position, anomaly, evidence))
+        else:
+            operations = evidence.operations_at(anomaly.operations)
+            unexplained.append(_Case(position, anomaly, operations, evidence.about(operations)))
+
+    violations = _find_violations(unexplained, evidence)
+    result = _causes_from_violations(violations, anomalies, evidence)
+    unexplained = [case for case in unexplained if case not in violations]
+
+    circumstances = _find_circumstances(unexplained, evidence)
+    for name, group in _group_by_circumstance(circumstances).items():
+        result.append(_cause_from_circumstance(name, group, evidence, stale))
+    unexplained = [case for case in unexplained if case not in circumstances]
+
+    if unexplained:
+        clearest, merged = _merge_into_clearest({case: _cause_from_events(case, evidence) for case in unexplained})
+        result.append(_with_context(merged, _suspects_of(clearest), clearest.shard))
+    return result + outages
 
 
 class _ExampleRank(NamedTuple):
@@ -138,80 +174,37 @@ def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRa
     )
 
 
-def _merge_into_clearest(found: Causes, anomalies: Sequence[StoredAnomaly]) -> Cause:
-    """Merges the causes of several anomalies, keeping the text of the clearest."""
-    positions = sorted(found)  # so that the earlier anomaly wins a tie
-    ordered = sorted(positions, key=lambda position: _example_rank(found[position].claims, anomalies[position]))
-    return replace(found[ordered[0]], anomalies=tuple(ordered))
+def _merge_into_clearest(explained: Mapping[_Case, Cause]) -> tuple[_Case, Cause]:
+    """Returns the clearest of several anomalies, and its cause, extended to them all."""
+    cases = sorted(explained, key=lambda case: (_example_rank(explained[case].claims, case.anomaly), case.position))
+    return cases[0], replace(explained[cases[0]], anomalies=tuple(case.position for case in cases))
 
 
-def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
-    """Returns the causes of a verdict's anomalies, the most important first.
+# 1. Violated invariants
 
-    `stale` has the event indexes of the run's stale reads."""
-    positions = [position for position, anomaly in enumerate(anomalies) if anomaly.kind not in OUTAGE_CAUSES]
-    violations = _Violations(anomalies, evidence, positions)
+
+def _find_violations(cases: Sequence[_Case], evidence: Evidence) -> dict[_Case, Cause]:
+    """Asks three sources in turn. The first violation that an anomaly gets is final."""
+    violations: dict[_Case, Cause] = {}
     for explain in (from_simulator, _RuleSearch(evidence).explain, from_node_checkers):
-        violations.explain_with(explain)
-        violations.add_consequences()
-    result = violations.causes() + _other_causes(violations.unexplained, anomalies, evidence, stale)
-    for position, anomaly in enumerate(anomalies):
-        if explain_outage := OUTAGE_CAUSES.get(anomaly.kind):
-            result.append(explain_outage(position, anomaly, evidence))
-    return result
+        for case in cases:
+            if case not in violations and (violation := explain(case.anomaly)):
+                violations[case] = violation
+        # A violation also explains other anomalies of the same kind and, if it corrupts state, those of any kind.
+        for invariant, explained in _by_invariant(violations).items():
+            kinds = {case.anomaly.kind for case in explained}
+            for case in cases:
+                if invariant in CORRUPTING or case.anomaly.kind in kinds:
+                    violations.setdefault(case, violations[explained[0]])
+    return violations
 
 
-# Violated invariants
-
-
-class _Violations:
-    """Assigns anomalies to the invariants whose violation explains them."""
-
-    def __init__(self, anomalies: Sequence[StoredAnomaly], evidence: Evidence, positions: Sequence[int]) -> None:
-        self._anomalies = anomalies
-        self._evidence = evidence
-        self._by_invariant: dict[str, Causes] = {}
-        self.unexplained = set(positions)
-
-    def explain_with(self, explain: Callable[[StoredAnomaly], Cause | None]) -> None:
-        for position in sorted(self.unexplained):
-            if violation := explain(self._anomalies[position]):
-                self._assign(position, violation)
-
-    def add_consequences(self) -> None:
-        """Assigns further anomalies to a violation that corrupts state, or that explains others of their kind."""
-        for explained in sorted(self._by_invariant.values(), key=len, reverse=True):
-            violation = next(iter(explained.values()))
-            kinds = {self._anomalies[position].kind for position in explained}
-            for position in sorted(self.unexplained):
-                if violation.rule in CORRUPTING or self._anomalies[position].kind in kinds:
-                    self._assign(position, violation)
-
-    def _assign(self, position: int, violation: Cause) -> None:
-        self._by_invariant.setdefault(violation.rule, {})[position] = violation
-        self.unexplained.remove(position)
-
-    def causes(self) -> list[Cause]:
-        """Returns the causes by rank, and within a rank those with the most anomalies first."""
-        ranks = _ranks(self._anomalies, self._evidence)
-        sizes = {invariant: len(explained) for invariant, explained in self._by_invariant.items()}
-        invariants = sorted(sizes, key=lambda invariant: (ranks.get(invariant, _Rank.INFERRED), -sizes[invariant]))
-        return [self._with_details(merged) for invariant in invariants for merged in self._causes_of(invariant)]
-
-    def _causes_of(self, invariant: str) -> list[Cause]:
-        """Returns one cause for all anomalies of an invariant, except that each crash site gets its own."""
-        sites = crash_sites(self._anomalies)
-        by_site: dict[str, Causes] = {}
-        for position, violation in self._by_invariant[invariant].items():
-            by_site.setdefault(sites.get(position, ""), {})[position] = violation
-        return [_merge_into_clearest(same_site, self._anomalies) for same_site in by_site.values()]
-
-    def _with_details(self, violation: Cause) -> Cause:
-        if violation.rule == CRASH:
-            return crash_cause(violation, self._anomalies, self._evidence)
-        if self._evidence.traces:  # the cause already says what the nodes did
-            return violation
-        return _with_context_of_clearest(violation, self._anomalies, self._evidence)
+def _by_invariant(violations: Mapping[_Case, Cause]) -> dict[str, list[_Case]]:
+    """Groups anomalies by their violated invariant, the largest group first."""
+    groups: dict[str, list[_Case]] = {}
+    for case, violation in violations.items():
+        groups.setdefault(violation.rule, []).append(case)
+    return {invariant: groups[invariant] for invariant in sorted(groups, key=lambda name: -len(groups[name]))}
 
 
 class _RuleSearch:
@@ -237,6 +230,12 @@ class _RuleSearch:
         return aborted_but_applied(anomaly.kind, operations)
 
 
+class _Rank(IntEnum):
+    """The order of violations. A safety violation explains why a node crashes, and a crash why a cluster stalls."""
+
+    SAFETY, CRASH, STALL, INFERRED, FINAL_CHECK = range(5)
+
+
 def _ranks(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, _Rank]:
     """Ranks the invariants that the simulator found violated."""
     ranks: dict[str, _Rank] = {}
@@ -252,109 +251,93 @@ def _ranks(anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> dict[str, 
     return ranks
 
 
-# Circumstances and hypotheses
-
-
-def _other_causes(
-    positions: Set[int], anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+def _causes_from_violations(
+    violations: Mapping[_Case, Cause], anomalies: Sequence[StoredAnomaly], evidence: Evidence
 ) -> list[Cause]:
-    """Explains the anomalies that violate no known invariant: one cause for each circumstance, and one for the rest."""
-    circumstances = _find_circumstances(sorted(positions), anomalies, evidence)
-    groups = _group_by_circumstance(circumstances)
-    result = [_cause_from_circumstance(name, group, anomalies, evidence, stale) for name, group in groups.items()]
-    if unexplained := positions - circumstances.keys():
-        rest = {position: _cause_from_events(anomalies[position], evidence) for position in unexplained}
-        result.append(_with_context_of_clearest(_merge_into_clearest(rest, anomalies), anomalies, evidence))
+    """Returns one cause for each invariant, by rank. Crashes get one for each site, which is the error and location."""
+    groups, ranks, sites = _by_invariant(violations), _ranks(anomalies, evidence), crash_sites(anomalies)
+    result = []
+    for invariant in sorted(groups, key=lambda name: ranks.get(name, _Rank.INFERRED)):
+        by_site: dict[str, dict[_Case, Cause]] = {}
+        for case in groups[invariant]:
+            by_site.setdefault(sites.get(case.position, ""), {})[case] = violations[case]
+        for clearest, merged in map(_merge_into_clearest, by_site.values()):
+            if invariant == CRASH:
+                result.append(crash_cause(merged, anomalies, evidence))
+            elif evidence.traces:  # the cause already says what the nodes did
+                result.append(merged)
+            else:
+                result.append(_with_context(merged, _suspects_of(clearest), clearest.shard))
     return result
 
 
-def _find_circumstances(
-    positions: Sequence[int], anomalies: Sequence[StoredAnomaly], evidence: Evidence
-) -> Circumstances:
-    """Returns the circumstances of the anomalies that have one. A hypothesis replaces one that may be a coincidence."""
+# 2. Circumstances and hypotheses
+
+
+def _find_circumstances(cases: Sequence[_Case], evidence: Evidence) -> dict[_Case, Circumstance]:
+    """Returns the circumstances of the anomalies that have one.
+
+    Only a duplicate or a missed write ties an anomaly to a circumstance such as a partition. In other anomalies, that
+    may be a coincidence, so a hypothesis takes precedence: the key would be valid if one write had been misreported."""
     explain = follow_request if is_application(evidence) else find_circumstance
-    circumstances: Circumstances = {}
-    doubtful: dict[int, StoredAnomaly] = {}
-    for position in positions:
-        anomaly = anomalies[position]
-        operations = evidence.operations_at(anomaly.operations)
-        shard = evidence.about(operations)
-        circumstance = explain(anomaly.kind, operations, shard) if evidence.nodes else None
-        if circumstance:
-            circumstances[position] = circumstance
-        if not circumstance or _may_be_coincidence(anomaly.kind, operations, shard):
-            doubtful[position] = anomaly
-    circumstances |= _hypotheses(doubtful, evidence)
-    return dict(sorted(circumstances.items()))
+    circumstances, doubtful = {}, []
+    for case in cases:
+        circumstance = explain(case.anomaly.kind, case.operations, case.shard) if evidence.nodes else None
+        circumstances[case] = circumstance
+        is_tied = circumstance and (case.anomaly.kind in DUPLICATES or case.miss())
+        if case.operations and not is_tied:
+            doubtful.append(case)
+
+    hypotheses_by_key = explain_keys([case.anomaly for case in doubtful], evidence)
+    for case in doubtful:
+        hypotheses = hypotheses_by_key.get(case.operations[-1].key)
+        if hypotheses is not None and _is_informative(hypotheses.best, case):
+            best, claims = hypotheses.best, [*hypothesis_claims(hypotheses)]
+            circumstances[case] = Circumstance(best.kind, best.write, claims, servers_of(best.write, case.shard))
+    return {case: circumstance for case, circumstance in circumstances.items() if circumstance}
 
 
-def _may_be_coincidence(kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
-    """Only a duplicate or a missed write ties an anomaly to a circumstance such as a partition."""
-    return kind not in DUPLICATES and find_miss(kind, operations, evidence) is None
-
-
-def _hypotheses(anomalies: Mapping[int, StoredAnomaly], evidence: Evidence) -> Circumstances:
-    """Explains the anomalies whose key would be valid if one write had been misreported."""
-    by_key = explain_keys(anomalies.values(), evidence)
-    circumstances = {}
-    for position, anomaly in anomalies.items():
-        operations = evidence.operations_at(anomaly.operations)
-        shard = evidence.about(operations)
-        hypothesis = by_key.get(operations[-1].key) if operations else None
-        if hypothesis is not None and _is_informative(hypothesis, anomaly.kind, operations, shard):
-            write, claims = hypothesis.best.write, [*hypothesis_claims(hypothesis)]
-            circumstances[position] = Circumstance(hypothesis.best.kind, write, claims, servers_of(write, shard))
-    return circumstances
-
-
-def _is_informative(hypothesis: Explanation, kind: str, operations: Sequence[Operation], evidence: Evidence) -> bool:
-    best = hypothesis.best
-    if best.kind == REFUSED_BUT_APPLIED:
+def _is_informative(hypothesis: Hypothesis, case: _Case) -> bool:
+    if hypothesis.kind == REFUSED_BUT_APPLIED:
         return True
-    if best.kind == NEVER_APPLIED and find_miss(kind, operations, evidence):
+    if hypothesis.kind == NEVER_APPLIED and case.miss():
         return False  # it only restates that the write was lost
-    for node, (last_correct_ns, _) in find_suspects(kind, operations, evidence).periods.items():
-        if last_line([node], REPLACED_DATA, last_correct_ns, best.write.invoke.time, evidence):
+    for node, (last_correct_ns, _) in _suspects_of(case).periods.items():
+        if last_line([node], REPLACED_DATA, last_correct_ns, hypothesis.write.invoke.time, case.shard):
             return False  # after a server has replaced its data, a hypothesis may well fit by chance
     return True
 
 
-def _group_by_circumstance(circumstances: Circumstances) -> dict[str, Circumstances]:
+def _group_by_circumstance(circumstances: Mapping[_Case, Circumstance]) -> dict[str, dict[_Case, Circumstance]]:
     """Groups anomalies by the id of their circumstance. Losses come first, and then the other groups, largest first."""
     failover_nodes = [set(found.nodes) for found in circumstances.values() if found.id == DEPOSED_LEADER]
-    groups: dict[str, Circumstances] = {}
-    for position, circumstance in circumstances.items():
+    groups: dict[str, dict[_Case, Circumstance]] = {}
+    for case, circumstance in circumstances.items():
         name = circumstance.id
         if name == TWO_LEADERS and set(circumstance.nodes) in failover_nodes:
             name = DEPOSED_LEADER  # a deposed leader that goes on serving is also one of two leaders
-        groups.setdefault(name, {})[position] = circumstance
+        groups.setdefault(name, {})[case] = circumstance
     losses = {name for name, group in groups.items() if any(found.is_loss for found in group.values())}
     names = sorted(groups, key=lambda name: (name not in losses, LISTED_LAST.get(name, 0), -len(groups[name])))
     return {name: groups[name] for name in names}
 
 
 def _cause_from_circumstance(
-    name: str, group: Circumstances, anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int]
+    name: str, group: Mapping[_Case, Circumstance], evidence: Evidence, stale: Set[int]
 ) -> Cause:
     """Describes the clearest anomaly of a circumstance, and says how many operations went wrong in the same way."""
-
-    def clarity(position: int) -> tuple[object, ...]:
-        circumstance = group[position]
-        return circumstance.rank, _example_rank([circumstance.claims[0]], anomalies[position])
-
-    clearest_first = sorted(group, key=clarity)
-    circumstance, anomaly = group[clearest_first[0]], anomalies[clearest_first[0]]
-    claims = [*circumstance.claims, *_count_similar(circumstance, evidence, stale)]
-    described = replace(cause(UNKNOWN, claims, clearest_first), circumstance=name)
-    operations = evidence.operations_at(anomaly.operations)
-    shard = evidence.about(operations)
-    return _with_context(described, _suspects_in(circumstance, anomaly.kind, operations, shard), shard)
+    cases = sorted(group, key=lambda case: (group[case].rank, _example_rank([group[case].claims[0]], case.anomaly)))
+    clearest = cases[0]
+    claims = [*group[clearest].claims, *_count_similar(group[clearest], evidence, stale)]
+    merged = replace(cause(UNKNOWN, claims, [case.position for case in cases]), circumstance=name)
+    return _with_context(merged, _suspects_in_circumstance(group[clearest], clearest), clearest.shard)
 
 
-def _suspects_in(circumstance: Circumstance, kind: str, operations: Sequence[Operation], shard: Evidence) -> Suspects:
+def _suspects_in_circumstance(circumstance: Circumstance, case: _Case) -> Suspects:
     """Returns the nodes of a circumstance, for the period of its operation and of the faults that it cites."""
-    subject = circumstance.subject
-    suspects = find_suspects(kind, operations, shard, write=None if subject.f in OBSERVING else subject)
+    subject, shard = circumstance.subject, case.shard
+    write = None if subject.f in OBSERVING else subject
+    suspects = find_suspects(case.anomaly.kind, case.operations, shard, write)
     if circumstance.id in (APPLIED_TWICE, NEVER_APPLIED) and subject.outcome is not EventType.INFO:
         return suspects  # the write may have been repeated or lost at any time after its response
     # The margins allow for a server that notices a fault, or its end, a little later.
@@ -384,43 +367,41 @@ def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[in
     return [Claim(text=text, fact=fact, count=len(similar), node=node, time=begin, until=end)]
 
 
-# Related events
+# 3. Related events
 
 
-def _cause_from_events(anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
+def _cause_from_events(case: _Case, evidence: Evidence) -> Cause:
     """Explains an anomaly by a reduced schedule or by related events, or says that its cause is not known."""
     schedule = evidence.run.get("shrunk")
     if schedule and isinstance(schedule, str):
         return cause(UNKNOWN, [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)])
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
-    suspects, shard = _suspects_of(anomaly, evidence)
-    miss = find_miss(anomaly.kind, shard.operations_at(anomaly.operations), shard)
+    suspects, miss = _suspects_of(case), case.miss()
     deleted = []
     if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
         deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
-    claims = explanation(suspects, shard, MAX_SENTENCES - len(deleted))
+    claims = explanation(suspects, case.shard, MAX_SENTENCES - len(deleted))
     if not claims:
         claims = [not_known(suspects.end_ns or evidence.end_ns, evidence)]
-    return cause(UNKNOWN, [*claims, *deleted, *(disagreement(miss, shard) if miss else [])])
+    final_reads = disagreement(miss, case.shard) if miss else []
+    return cause(UNKNOWN, [*claims, *deleted, *final_reads])
 
 
-def _with_context_of_clearest(found: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
-    suspects, shard = _suspects_of(anomalies[found.anomalies[0]], evidence)
-    return _with_context(found, suspects, shard)
+# The context of a cause
 
 
-def _suspects_of(anomaly: StoredAnomaly, evidence: Evidence) -> tuple[Suspects, Evidence]:
-    """Returns the nodes that served an anomaly or that it names, and the evidence about its shard."""
-    if operations := evidence.operations_at(anomaly.operations):
-        shard = evidence.about(operations)
-        return find_suspects(anomaly.kind, operations, shard), shard
+def _suspects_of(case: _Case) -> Suspects:
+    """Returns the nodes that served an anomaly or that it names, each with the period in which it went wrong."""
+    anomaly, shard = case.anomaly, case.shard
+    if case.operations:
+        return find_suspects(anomaly.kind, case.operations, shard)
     member_states = mapping(anomaly.details.get("held"))  # recorded if the members' final states differ
-    named = anomaly.details.get("node") or _odd_member(member_states)
+    node = anomaly.details.get("node") or _odd_member(member_states)
     # A failed assertion has no time, so it is unknown which faults preceded it.
-    if named not in evidence.nodes or anomaly.kind == "assertion-failed":
-        return Suspects({}), evidence
-    return Suspects({str(named): (0, crash_time(anomaly, evidence) or evidence.end_ns)}), evidence
+    if node not in shard.nodes or anomaly.kind == "assertion-failed":
+        return Suspects({})
+    return Suspects({str(node): (0, crash_time(anomaly, shard) or shard.end_ns)})
 
 
 def _odd_member(states: Mapping[str, object]) -> str | None:

@@ -1,18 +1,25 @@
 """Explains anomalies by their circumstances, using only what every run records: the history, faults and status polls.
 
-A circumstance is the situation in which an anomaly happened, such as a failover. Most anomalies contain a `Miss`: a
-`write`, a later `reader` that did not see it, and the `sightings`, which are the reads that did. `seen_after(time)`
-returns the later sightings. Each rule returns a circumstance or None, and builds its sentence from claims, for example:
-"n1 acknowledged write 3 of r0 at 4.0 s", ", 60 ms before it was paused", ", and the write was gone".
+A circumstance is the situation in which an anomaly happened, such as a failover. `find_circumstance` chooses the rules
+that suit an anomaly, and the first rule that matches wins. The rules are independent, and come in four sections: the
+writer's node lost the write, the reader's node was behind, the cluster was split, or a request was repeated.
+Each rule first excludes other explanations, and then builds its sentence from the clauses at the end of the file.
 
-A sentence states only facts about the nodes that served the anomaly's operations: a fault that hit other nodes at that
-time explains nothing. Events count as close if they are at most NEAR_NS apart.
+Most anomalies contain a `Miss`, whose fields are:
+
+    write, written   an operation, and the time of its response
+    reader           a later operation that did not see the write
+    sightings        the reads that did see it; `seen_after(time)` returns those that were sent after a time
+    is_lost          True if the checker found that the write never came back
+
+NEAR_NS (2 s) is how far apart related events may be, REPLICATION_NS (0.2 s) how long a write takes to reach all
+replicas, and POLL_NS (0.6 s) how long a new leader may go unnoticed. A fault lasted at most from `from_ns` to `to_ns`.
 """
 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence, Set
+from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
 from msgspec.structs import replace
@@ -138,22 +145,35 @@ def _rules_for(miss: Miss) -> Sequence[Callable[[Miss, Evidence], Circumstance |
 
 
 def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
-    """Detects a write under a leader that was cut off, paused or already replaced, which its successor never showed."""
+    """Detects a write under a leader that was cut off, paused or already replaced, which its successor never showed.
+
+    "n1 acknowledged write 3 of r0 at 4.0 s, 60 ms before it was paused. n2 became leader at 5.1 s, and ..."."""
+    # 1. The leader changed between the write and the read.
     sent, written = miss.write.span_ns
     old = serving_leader(miss.write.node or "", sent, evidence)
     new = successor(old, sent, miss.reader.done_ns + POLL_NS, evidence) if old else None
-    if old is None or new is None or not _successor_lacked_write(old, new, miss):
+    if old is None or new is None:
         return None
 
+    # 2. The new leader lacked the write.
+    if _nodes_showing(miss, after_ns=new.begin + NEAR_NS) - {old.node}:
+        return None  # the write survived the failover
+    missed_by_new_leader = miss.reader.node == new.node and new.node not in _nodes_showing(miss, after_ns=new.begin)
+    if not (miss.is_lost or missed_by_new_leader):
+        return None  # the reader may merely have lagged
+
+    # 3. The old leader was deposed around the write: by an outage, or else by a prompt election without a crash.
     claims = _write_claims(miss.write, old)
-    # A fault on the old leader counts until the successor leads, but not long after the write, nor after the read.
-    until = min(max(written, new.begin), written + NEAR_NS, miss.reader.done_ns)
+    replaced_ns = max(written, new.begin)
+    until = min(replaced_ns, written + NEAR_NS, miss.reader.done_ns)  # a later fault explains nothing
     if outage := _isolation_or_pause(old.node, miss.write, until, evidence):
-        if _survived(outage, new, miss, evidence):
-            return None
+        ends_ns = [fault.to_ns(evidence.end_ns) for fault in cited_faults([outage], evidence)]
+        recovered_ns = max(ends_ns, default=evidence.end_ns) + NEAR_NS
+        if new.begin > recovered_ns and _nodes_showing(miss, after_ns=recovered_ns) - {miss.write.node}:
+            return None  # the leader and the write both survived this outage
         claims.append(outage)
-    elif evidence.during(sent, until, _crashes_of(old.node, evidence)) or new.begin > written + NEAR_NS:
-        return None  # the leader was not deposed around the write: it crashed, or went on leading
+    elif new.begin > written + NEAR_NS or evidence.during(sent, until, _crashes_of(old.node, evidence)):
+        return None
 
     if new.begin <= written:
         claims.append(trace_claim(f", when {new.node} was already leader", new.elected))
@@ -162,14 +182,8 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
     return Circumstance(DEPOSED_LEADER, miss.write, [*claims, _gone_claim(miss)], [old.node, new.node], miss.is_lost)
 
 
-def _successor_lacked_write(old: Leadership, new: Leadership, miss: Miss) -> bool:
-    if any(read.node != old.node for read in miss.seen_after(new.begin + NEAR_NS)):
-        return False  # the write survived the failover
-    if miss.is_lost:
-        return True
-    if miss.reader.node != new.node:
-        return False  # the reader may merely have lagged
-    return not any(read.node == new.node for read in miss.seen_after(new.begin))
+def _nodes_showing(miss: Miss, *, after_ns: int) -> set[str | None]:
+    return {read.node for read in miss.seen_after(after_ns)}
 
 
 def _isolation_or_pause(node: str, write: Operation, until: int, evidence: Evidence) -> Claim | None:
@@ -180,13 +194,6 @@ def _isolation_or_pause(node: str, write: Operation, until: int, evidence: Evide
     if paused := evidence.during(sent, until, pauses(node, evidence)):
         return fault_claim(f", {_before(paused[0].onset(node), written)} it was paused", paused[0], evidence, node)
     return None
-
-
-def _survived(outage: Claim, new: Leadership, miss: Miss, evidence: Evidence) -> bool:
-    """Returns True if the old leader and its write were still there after an outage, so a later fault is to blame."""
-    faults = cited_faults([outage], evidence)
-    recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in faults), default=evidence.end_ns) + NEAR_NS
-    return new.begin > recovered_ns and any(read.node != miss.write.node for read in miss.seen_after(recovered_ns))
 
 
 def _crashes_of(node: str | None, evidence: Evidence) -> list[Fault]:
@@ -204,23 +211,37 @@ def _lost_while_isolated(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
 
 def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
-    """Detects a write that vanished while the node that held it crashed, lost power or changed its version."""
-    if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
-        return None  # the write came back
-    sent, written = miss.write.span_ns
-    last_seen, first_missed = disappearance(miss, evidence)
-    vanishing = last_seen.invoke.time, first_missed.done_ns  # the period in which the write vanished
+    """Detects a write that vanished while the node that held it crashed, lost power or changed its version.
 
+    "n1 acknowledged write 3 of r0 at 4.0 s, 60 ms before n1 lost power, and the write was gone"."""
+    # 1. The write vanished between `seen_ns` and `gone_ns`, and did not come back.
+    if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
+        return None
+    last_seen, first_missed = disappearance(miss, evidence)
+    seen_ns, gone_ns = last_seen.invoke.time, first_missed.done_ns
+
+    # 2. A node that held the write crashed in that period, and had not begun to before the write was sent.
+    sent, written = miss.write.span_ns
     leader = serving_leader(miss.write.node or "", sent, evidence)
-    holders = _nodes_that_held(miss, leader.node if leader else miss.write.node, first_missed.done_ns, evidence)
-    crash = _first_crash(holders, sent, vanishing, evidence)
-    if crash is None or _may_have_diverged(crash, miss, first_missed, evidence):
+    holders = _nodes_that_held(miss, leader.node if leader else miss.write.node, gone_ns, evidence)
+    on_holders = [fault for fault in crashes(evidence) if holders.intersection(fault.names("targets"))]
+    crash = next(
+        (fault for fault in evidence.during(seen_ns, gone_ns, on_holders) if fault.onset().latest >= sent), None
+    )
+    if crash is None:
         return None
 
-    others = [fault for fault in _faults_during_either(miss.write, vanishing, evidence) if fault is not crash]
+    # 3. Neither a rollback nor another kind of fault is as good an explanation.
+    if _may_have_rolled_back(crash, miss, first_missed, evidence):
+        return None
+    others = []
+    for fault in evidence.during(sent, gone_ns):
+        write_survived_it = written < fault.from_ns and fault.to_ns(gone_ns) < seen_ns
+        if fault is not crash and not write_survived_it:
+            others.append(fault)
     is_long_after_write = crash.from_ns > written + NEAR_NS
     if is_long_after_write and any(fault.effects != crash.effects for fault in others):
-        return None  # any of several kinds of fault may have lost it
+        return None
 
     claims = [*_write_claims(miss.write, leader), _crash_claim(crash, written, evidence), _gone_claim(miss)]
     if others:
@@ -240,22 +261,7 @@ def _nodes_that_held(miss: Miss, writer: str | None, gone_ns: int, evidence: Evi
     return {reader} if reader in holders else set()  # a follower that never had the write may simply lag
 
 
-def _first_crash(nodes: Set[str | None], sent_ns: int, period: tuple[int, int], evidence: Evidence) -> Fault | None:
-    """Returns the first crash of one of the nodes in a period, unless it began before the write was sent."""
-    for crash in evidence.during(*period, crashes(evidence)):
-        if crash.onset().latest >= sent_ns and not nodes.isdisjoint(crash.names("targets")):
-            return crash
-    return None
-
-
-def _faults_during_either(write: Operation, vanishing: tuple[int, int], evidence: Evidence) -> list[Fault]:
-    """Returns the faults that were active during a write, or in the later period in which it vanished."""
-    seen_ns, gone_ns = vanishing
-    faults = evidence.during(write.invoke.time, gone_ns)
-    return [fault for fault in faults if fault.from_ns <= write.done_ns or fault.to_ns(gone_ns) >= seen_ns]
-
-
-def _may_have_diverged(crash: Fault, miss: Miss, read: Operation, evidence: Evidence) -> bool:
+def _may_have_rolled_back(crash: Fault, miss: Miss, read: Operation, evidence: Evidence) -> bool:
     """Returns True if something other than the crash may have removed the write from the server of `read`.
 
     That is so if the server logged a rollback or the like before the crash or well after it, and never showed the
@@ -286,14 +292,14 @@ def _isolated_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
         return _stale_read(ISOLATED_NODE, isolation_claim(node, cut, end), miss)
     earlier_cut = evidence.isolation_at(node, miss.written)
     healed = [fault for fault in evidence.faults if earlier_cut is not None and fault.id == earlier_cut.fault]
-    return _after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
+    return _read_just_after_fault(ISOLATED_NODE, "was reconnected", healed, miss, evidence)
 
 
 def _paused_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a read on a node that had just resumed from a pause which began before the write reached it."""
     faults = pauses(miss.reader.node or "", evidence) if miss.reader.node != miss.write.node else []
     in_time = [fault for fault in faults if fault.from_ns <= miss.written + REPLICATION_NS]
-    return _after_fault(PAUSED_NODE, "resumed from a pause", in_time, miss, evidence)
+    return _read_just_after_fault(PAUSED_NODE, "resumed from a pause", in_time, miss, evidence)
 
 
 def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
@@ -301,12 +307,14 @@ def _restarted_reader(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
     A crash long after the write counts only if the node showed the write again afterwards."""
     node = miss.reader.node
-    recovered = any(read.node == node for read in miss.seen_after(miss.reader.invoke.time))
+    recovered = node in _nodes_showing(miss, after_ns=miss.reader.invoke.time)
     faults = [fault for fault in _crashes_of(node, evidence) if recovered or fault.from_ns <= miss.written + NEAR_NS]
-    return _after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
+    return _read_just_after_fault(RESTARTED_NODE, "restarted", faults, miss, evidence)
 
 
-def _after_fault(name: str, verb: str, faults: Sequence[Fault], miss: Miss, evidence: Evidence) -> Circumstance | None:
+def _read_just_after_fault(
+    name: str, verb: str, faults: Sequence[Fault], miss: Miss, evidence: Evidence
+) -> Circumstance | None:
     """Detects a read just after one of the faults ended, which missed a write from before that end.
 
     `name` is the id of the circumstance, and `verb` says what the node did when the fault ended."""

@@ -1,14 +1,22 @@
 """Records which faults each anomaly came after, so that a pattern such as "lost after a failover" can match it.
 
-An anomaly's details get general terms such as "restart" or "failover" (triggers.py), and the id of its likeliest
-fault. A run may have hundreds of faults, so they are narrowed down first: to those that were early enough, then to
-those that were not mere background, and then to those since the system was last seen to be correct.
+A run may have hundreds of faults. For each anomaly:
+
+1. Take the faults that were early enough to cause it. If it shows a failed write, one outage may settle the matter.
+2. Leave out a background fault, such as latency throughout the run.
+3. Keep the faults since the system was last seen to be correct.
+4. Name those faults with the terms that patterns use.
+5. Choose the likeliest fault among those of step 2.
+
+For example, a write at 10 s is missed by a read at 12 s. There was latency from 1 s on, a pause from 3 s to 4 s, a kill
+at 11 s and a partition at 15 s. Step 1 drops the partition, step 2 the latency and step 3 the pause. The anomaly then
+came after a "kill" and a "restart", and also after a "failover" if the kill led to an election.
 """
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cluster.progress import STALLED
 from raftstorm.checkers.coverage.fault_coverage import NO_EFFECT
@@ -51,156 +59,44 @@ def with_circumstances(verdict: dict[str, Any], evidence: Evidence) -> dict[str,
     causes = {position: cause for cause in stored.causes for position in cause.anomalies}
     anomalies = []
     for position, anomaly in enumerate(verdict["anomalies"]):
-        added = _FaultAttribution(stored.anomalies[position], causes.get(position), evidence).details()
+        added = _fault_details(_facts_of(stored.anomalies[position], causes.get(position), evidence), evidence)
         anomalies.append(anomaly | {"details": {**anomaly.get("details", {}), **added}})
     return verdict | {"anomalies": anomalies}
 
 
-class _FaultAttribution:
-    """Finds the faults that may have led to one anomaly."""
+class _Facts(NamedTuple):
+    """What is known about one anomaly, apart from its faults."""
 
-    def __init__(self, anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> None:
-        self._anomaly = anomaly
-        self._cause = cause
-        self._evidence = evidence
-        self._circumstance = cause.circumstance if cause else None
-        self._end_ns = whole(anomaly.details.get("time")) or anomaly_time_ns(anomaly, evidence) or evidence.end_ns
-        self._operations = evidence.operations_at(anomaly.operations)
-        self._miss: Miss | None = None
-        """The write or delete that a read failed to see, with that read."""
-        self._lost_write: Operation | None = None
-        """The write that was lost rather than late, if any. `_miss` may be about a delete of its key instead."""
-        if anomaly.kind != STALLED:  # the operations of a stall only show that work was waiting
-            miss = find_miss(anomaly.kind, self._operations, evidence)
-            if miss and (miss.is_lost or anomaly.kind in _LOSSES):
-                self._lost_write = miss.write
-            self._miss = _missed_delete(self._operations, evidence) or miss
+    anomaly: StoredAnomaly
+    operations: Sequence[Operation]
+    cause: Cause | None
+    happened_by_ns: int
+    miss: Miss | None = None
+    """A read (`reader`), and the write or delete that it failed to see (`write`)."""
+    lost_write: Operation | None = None
+    """A write that was gone for good, and not merely late."""
 
-    def details(self) -> dict[str, Any]:
-        faults = self._earlier_faults()
-        if not faults:
-            return {triggers.AFTER: [triggers.NO_FAULT]}
-        if outage := self._outage_before_failed_write(faults):
-            return self._details_for([outage], likeliest_id=outage.id)
-        foreground = _without_background(faults)
-        recent = self._since_last_correct(foreground) or foreground
-        return self._details_for(recent, likeliest_id=self._likeliest_id(foreground))
-
-    def _details_for(self, faults: Sequence[Fault], likeliest_id: str) -> dict[str, Any]:
-        terms = _terms_of(faults)
-        if self._followed_failover(faults[0]):
-            terms.add(triggers.FAILOVER)
-        details: dict[str, Any] = {triggers.AFTER: sorted(terms), triggers.SUSPECT: likeliest_id}
-        if self._miss and is_delete(self._miss.write):
-            details[triggers.MISSED_DELETE] = True
-        return details
-
-    def _earlier_faults(self) -> Sequence[Fault]:
-        """Returns all faults that may have led to the anomaly."""
-        evidence = self._evidence
-        if self._cause is not None and self._anomaly.kind == STALLED:
-            return cited_faults(self._cause.claims, evidence) or _faults_during(0, self._end_ns, evidence)
-        if is_application(evidence):
-            request = follow_request(self._anomaly.kind, self._operations, evidence)
-            if request:
-                return cited_faults(request.claims, evidence)
-        if self._lost_write is None:
-            return _faults_during(0, self._end_ns, evidence)
-        around_write = _faults_around(self._lost_write, evidence)
-        if around_write and self._circumstance in _FAILOVERS:  # the read that proves the loss may come much later
-            return around_write
-        return _faults_during(self._lost_write.invoke.time - NEAR_NS, self._end_ns, evidence)
-
-    def _outage_before_failed_write(self, faults: Sequence[Fault]) -> Fault | None:
-        """If a read shows a write that had failed, returns the last outage before that write's response."""
-        if self._anomaly.kind not in FAILED_WRITES or not self._operations:
-            return None
-        read = self._operations[-1]
-        earlier = [op for op in self._evidence.on_key(read.key) if op.invoked < read.returned]
-        failed_ns = [op.done_ns for op in earlier if op.outcome is EventType.FAIL and shows(read, op)]
-        if not failed_ns:
-            return None
-        outages = [fault for fault in faults if fault.effects & OUTAGES and fault.from_ns <= max(failed_ns)]
-        return outages[-1] if outages else None
-
-    def _since_last_correct(self, faults: Sequence[Fault]) -> list[Fault]:
-        """Keeps the faults since the system was last seen to be correct, which depends on the sort of anomaly."""
-        evidence, details = self._evidence, self._anomaly.details
-        if self._miss is not None:
-            _, first_missed = disappearance(self._miss, evidence)
-            since_write = evidence.during(self._miss.write.invoke.time, first_missed.done_ns, faults)
-            if self._circumstance == LOST_IN_POWER_LOSS:
-                return [fault for fault in since_write if Effect.LOSES_UNSYNCED_DATA in fault.effects]
-            return since_write
-        if self._circumstance == CANNOT_RESTART:
-            return _since_last_start(details.get("node"), faults)
-        crashed_ns = whole(details.get("time"))
-        if self._anomaly.kind == NODE_FAILED and crashed_ns:
-            return evidence.during(crashed_ns - NEAR_NS, crashed_ns, faults)
-        first_uses = [evidence.on_key(op.key)[0].invoke.time for op in self._operations]
-        return evidence.during(min(first_uses, default=0), evidence.end_ns, faults)
-
-    def _likeliest_id(self, faults: Sequence[Fault]) -> str:
-        """Prefers an outage of the node that missed a write, then a fault that the cause cites, then the last fault."""
-        with_effects = [fault for fault in faults if fault.effects] or faults
-        ids = [fault.id for fault in with_effects if fault.id]
-        if not ids:  # the final restart has no id
-            return ""
-        preferred = []
-        if self._miss:
-            preferred += [fault.id for fault in reversed(_reader_outages(self._miss, self._evidence))]
-        if self._cause:
-            preferred += [claim.fault for claim in (*self._cause.claims, *self._cause.account) if claim.fault]
-        return next((fault_id for fault_id in preferred if fault_id in ids), ids[-1])
-
-    def _followed_failover(self, first_fault: Fault) -> bool:
-        if self._circumstance in _FAILOVERS:
-            return True
-        if self._circumstance == LOST_IN_POWER_LOSS:
-            return False  # the power failure is to blame, and not the election after it
-        elections_ns = [election.begin for group in self._evidence.groups.values() for election in group.elections]
-        if self._lost_write is None:
-            return any(first_fault.from_ns <= time <= self._end_ns + NEAR_NS for time in elections_ns)
-        # The election must closely follow a fault that was active around the lost write.
-        faults = _faults_around(self._lost_write, self._evidence)
-        return any(fault.overlaps(time - NEAR_NS, time) for fault in faults for time in elections_ns)
+    @property
+    def circumstance(self) -> str | None:
+        return self.cause.circumstance if self.cause else None
 
 
-def _terms_of(faults: Sequence[Fault]) -> set[str]:
-    """Returns the terms by which a pattern can name these faults: their kinds, their effects and their class."""
-    by_effect = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
-    return {triggers.FAULT, *(fault.kind for fault in faults), *by_effect, triggers.harshest_class(by_effect)}
+def _facts_of(anomaly: StoredAnomaly, cause: Cause | None, evidence: Evidence) -> _Facts:
+    operations = evidence.operations_at(anomaly.operations)
+    happened_by_ns = whole(anomaly.details.get("time")) or anomaly_time_ns(anomaly, evidence) or evidence.end_ns
+    if anomaly.kind == STALLED:  # the operations of a stall only show that work was waiting
+        return _Facts(anomaly, operations, cause, happened_by_ns)
+    miss = find_miss(anomaly.kind, operations, evidence)
+    lost_write = miss.write if miss and (miss.is_lost or anomaly.kind in _LOSSES) else None
+    return _Facts(anomaly, operations, cause, happened_by_ns, _missed_delete(operations, evidence) or miss, lost_write)
 
 
-def _without_background(faults: Sequence[Fault]) -> list[Fault]:
-    """Leaves out a background fault, such as latency throughout the run, and the triggers unless nothing else is left.
-
-    The first fault is background if it is no outage, and most of the others began while it was active."""
-    first, *others = faults
-    overlapped = [other for other in others if first.overlaps(other.from_ns, other.from_ns)]
-    is_background = len(overlapped) > len(others) / 2 and not first.effects & OUTAGES
-    foreground = others if is_background else [*faults]
-    return [fault for fault in foreground if not _is_trigger(fault)] or foreground
-
-
-def _is_trigger(fault: Fault) -> bool:
-    """A trigger has no effect of its own. The faults that its steps inject are listed separately."""
-    return bool(fault.details.get("steps")) and not fault.effects
-
-
-def _since_last_start(node: object, faults: Sequence[Fault]) -> list[Fault]:
-    """For a node that cannot restart, returns the crash faults on it since it last started successfully."""
-    since_start: list[Fault] = []
-    for fault in faults:
-        if fault.effects & CRASHES and node in victims(fault):
-            if since_start and Effect.STOPS_PROCESS in since_start[-1].effects:
-                since_start.clear()  # the node started again after the previous fault
-            since_start.append(fault)
-    return since_start
-
-
-def _faults_around(write: Operation, evidence: Evidence) -> list[Fault]:
-    return evidence.during(write.invoke.time - NEAR_NS, write.done_ns + NEAR_NS)
+def anomaly_time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
+    """Returns the time by which an anomaly had happened, if that is known."""
+    if (finding := from_simulator(anomaly)) is not None:
+        return finding.claims[0].time
+    operations = evidence.operations_at(anomaly.operations)
+    return max((op.done_ns if op.outcome is EventType.OK else op.invoke.time for op in operations), default=None)
 
 
 def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
@@ -225,11 +121,37 @@ def _missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss 
     return Miss(updates[-1], reader) if updates and is_delete(updates[-1]) else None
 
 
-def _reader_outages(miss: Miss, evidence: Evidence) -> list[Fault]:
-    """Returns the outages of the reading node during which the other nodes took the write that it missed."""
-    during = evidence.during(miss.write.invoke.time - RECONNECTION_NS, miss.written + REPLICATION_NS)
-    outages = [fault for fault in during if fault.effects & OUTAGES and miss.reader.node in victims(fault)]
-    return [fault for fault in outages if miss.write.node not in victims(fault)]
+def _fault_details(facts: _Facts, evidence: Evidence) -> dict[str, Any]:
+    """Runs the five steps, and returns what to add to the anomaly's details."""
+    earlier = _earlier_faults(facts, evidence)
+    if not earlier:
+        return {triggers.AFTER: [triggers.NO_FAULT]}
+    if outage := _outage_before_failed_write(earlier, facts, evidence):
+        terms, likeliest_id = _terms_of([outage], facts, evidence), outage.id
+    else:
+        foreground = _without_background(earlier)
+        recent = _since_last_correct(foreground, facts, evidence) or foreground
+        terms, likeliest_id = _terms_of(recent, facts, evidence), _likeliest_id(foreground, facts, evidence)
+    details: dict[str, Any] = {triggers.AFTER: terms, triggers.SUSPECT: likeliest_id}
+    if facts.miss and is_delete(facts.miss.write):
+        details[triggers.MISSED_DELETE] = True
+    return details
+
+
+def _earlier_faults(facts: _Facts, evidence: Evidence) -> Sequence[Fault]:
+    """Step 1. The explanation of a stall, or of an application's request, already cites the faults that matter."""
+    if facts.cause is not None and facts.anomaly.kind == STALLED:
+        return cited_faults(facts.cause.claims, evidence) or _faults_during(0, facts.happened_by_ns, evidence)
+    if is_application(evidence):
+        request = follow_request(facts.anomaly.kind, facts.operations, evidence)
+        if request:
+            return cited_faults(request.claims, evidence)
+    if facts.lost_write is None:
+        return _faults_during(0, facts.happened_by_ns, evidence)
+    around_write = _faults_around(facts.lost_write, evidence)
+    if around_write and facts.circumstance in _FAILOVERS:  # the read that proves the loss may come much later
+        return around_write
+    return _faults_during(facts.lost_write.invoke.time - NEAR_NS, facts.happened_by_ns, evidence)
 
 
 def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault]:
@@ -240,9 +162,104 @@ def _faults_during(begin_ns: int, end_ns: int, evidence: Evidence) -> list[Fault
     return [fault for fault in unverified if fault.from_ns <= end_ns and fault.events[-1].time >= begin_ns]
 
 
-def anomaly_time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
-    """Returns the time by which an anomaly had happened, if that is known."""
-    if (finding := from_simulator(anomaly)) is not None:
-        return finding.claims[0].time
-    operations = evidence.operations_at(anomaly.operations)
-    return max((op.done_ns if op.outcome is EventType.OK else op.invoke.time for op in operations), default=None)
+def _faults_around(write: Operation, evidence: Evidence) -> list[Fault]:
+    return evidence.during(write.invoke.time - NEAR_NS, write.done_ns + NEAR_NS)
+
+
+def _outage_before_failed_write(faults: Sequence[Fault], facts: _Facts, evidence: Evidence) -> Fault | None:
+    """If a read shows a write that had failed, returns the last outage before that write's response."""
+    if facts.anomaly.kind not in FAILED_WRITES or not facts.operations:
+        return None
+    read = facts.operations[-1]
+    earlier = [op for op in evidence.on_key(read.key) if op.invoked < read.returned]
+    failed_ns = [op.done_ns for op in earlier if op.outcome is EventType.FAIL and shows(read, op)]
+    if not failed_ns:
+        return None
+    outages = [fault for fault in faults if fault.effects & OUTAGES and fault.from_ns <= max(failed_ns)]
+    return outages[-1] if outages else None
+
+
+def _without_background(faults: Sequence[Fault]) -> list[Fault]:
+    """Step 2. Leaves out a background fault, and also the triggers unless nothing else is left.
+
+    The first fault is background if it is no outage, and most of the others began while it was active."""
+    first, *others = faults
+    overlapped = [other for other in others if first.overlaps(other.from_ns, other.from_ns)]
+    is_background = len(overlapped) > len(others) / 2 and not first.effects & OUTAGES
+    foreground = others if is_background else [*faults]
+    return [fault for fault in foreground if not _is_trigger(fault)] or foreground
+
+
+def _is_trigger(fault: Fault) -> bool:
+    """A trigger has no effect of its own. The faults that its steps inject are listed separately."""
+    return bool(fault.details.get("steps")) and not fault.effects
+
+
+def _since_last_correct(faults: Sequence[Fault], facts: _Facts, evidence: Evidence) -> list[Fault]:
+    """Step 3. Keeps the faults since the missed write, the node's last start, just before its crash, or else since
+    the first use of the anomaly's keys."""
+    if facts.miss is not None:
+        _, first_missed = disappearance(facts.miss, evidence)
+        since_write = evidence.during(facts.miss.write.invoke.time, first_missed.done_ns, faults)
+        if facts.circumstance == LOST_IN_POWER_LOSS:
+            return [fault for fault in since_write if Effect.LOSES_UNSYNCED_DATA in fault.effects]
+        return since_write
+    if facts.circumstance == CANNOT_RESTART:
+        return _since_last_start(facts.anomaly.details.get("node"), faults)
+    crashed_ns = whole(facts.anomaly.details.get("time"))
+    if facts.anomaly.kind == NODE_FAILED and crashed_ns:
+        return evidence.during(crashed_ns - NEAR_NS, crashed_ns, faults)
+    first_uses = [evidence.on_key(op.key)[0].invoke.time for op in facts.operations]
+    return evidence.during(min(first_uses, default=0), evidence.end_ns, faults)
+
+
+def _since_last_start(node: object, faults: Sequence[Fault]) -> list[Fault]:
+    """For a node that cannot restart, returns the crash faults on it since it last started successfully."""
+    since_start: list[Fault] = []
+    for fault in faults:
+        if fault.effects & CRASHES and node in victims(fault):
+            if since_start and Effect.STOPS_PROCESS in since_start[-1].effects:
+                since_start.clear()  # the node started again after the previous fault
+            since_start.append(fault)
+    return since_start
+
+
+def _terms_of(faults: Sequence[Fault], facts: _Facts, evidence: Evidence) -> list[str]:
+    """Step 4. A kill gives "fault", its kind "kill", its effect "restart" and its class "network or process fault"."""
+    by_effect = {_TERMS[effect] for fault in faults for effect in fault.effects & _TERMS.keys()}
+    terms = {triggers.FAULT, *(fault.kind for fault in faults), *by_effect, triggers.harshest_class(by_effect)}
+    if _followed_failover(faults[0], facts, evidence):
+        terms.add(triggers.FAILOVER)
+    return sorted(terms)
+
+
+def _followed_failover(first_fault: Fault, facts: _Facts, evidence: Evidence) -> bool:
+    if facts.circumstance in _FAILOVERS:
+        return True
+    if facts.circumstance == LOST_IN_POWER_LOSS:
+        return False  # the power failure is to blame, and not the election after it
+    elections_ns = [election.begin for group in evidence.groups.values() for election in group.elections]
+    if facts.lost_write is None:
+        return any(first_fault.from_ns <= time <= facts.happened_by_ns + NEAR_NS for time in elections_ns)
+    # The election must closely follow a fault that was active around the lost write.
+    faults = _faults_around(facts.lost_write, evidence)
+    return any(fault.overlaps(time - NEAR_NS, time) for fault in faults for time in elections_ns)
+
+
+def _likeliest_id(faults: Sequence[Fault], facts: _Facts, evidence: Evidence) -> str:
+    """Step 5. Prefers an outage that kept a write from its reader, then a fault that the cause cites, then the last."""
+    with_effects = [fault for fault in faults if fault.effects] or faults
+    ids = [fault.id for fault in with_effects if fault.id]
+    if not ids:  # the final restart has no id
+        return ""
+    if miss := facts.miss:
+        around_write = evidence.during(miss.write.invoke.time - RECONNECTION_NS, miss.write.done_ns + REPLICATION_NS)
+        for fault in reversed(around_write):
+            hit_only_reader = miss.reader.node in victims(fault) and miss.write.node not in victims(fault)
+            if fault.id in ids and fault.effects & OUTAGES and hit_only_reader:
+                return fault.id
+    if facts.cause:
+        for claim in (*facts.cause.claims, *facts.cause.account):
+            if claim.fault in ids:
+                return claim.fault
+    return ids[-1]

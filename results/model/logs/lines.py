@@ -1,9 +1,18 @@
 """Gives each line of a log its time on the run's clock, with bounds that say how well that time is known.
 
-Lines are written in order. That settles most of the timestamps that a skewed clock has made ambiguous, and bounds the
-lines that have none, unless the backend recorded when they were written.
+The first half of this file parses timestamps. The second half, `place`, turns them into true times:
 
-A line's *candidates* are the periods in which it may have been written. A skewed clock can give it several.
+1. Find each line's *candidates*: the periods in which the node's clock may have shown the line's timestamp.
+2. Drop the candidates that contradict the order of the lines.
+3. Estimate each line's time from its remaining candidates.
+4. Bound that time. A line without candidates lies between its neighbours.
+
+For example, a clock that jumps back by 5 s at 10 s shows each time from 5 s to 10 s twice:
+
+    timestamp   candidates    in order   estimate   bounds
+    9 s         9 s or 14 s   9 s        9 s        9 s
+    none                                 9 s        9 s to 11 s
+    6 s         6 s or 11 s   11 s       11 s       11 s
 """
 
 from __future__ import annotations
@@ -20,8 +29,8 @@ from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock, Range
 DISORDER_NS: Final = 50_000_000
 """Threads and processes that share a log may write their lines this far out of order."""
 _ZONE_STEP_NS: Final = 900 * NS
-_ZONES_NS: Final = (3600 * NS, 14 * 3600 * NS)
-"""The smallest and the largest distance of a time zone from UTC."""
+_MIN_ZONE_NS: Final = 3600 * NS
+_MAX_ZONE_NS: Final = 14 * 3600 * NS
 
 WARNING: Final = re.compile(
     r'"level":"(?:warn|error|fatal|panic)"|"s":"[WEF]"|\[(?:WRN|ERR|FTL|Warning)\]|\b(?:WARN(?:ING)?|ERROR|FATAL|PANIC)\b'
@@ -108,35 +117,20 @@ class TimedLog(NamedTuple):
 
 def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     """Places lines of one log, which are given in order, with their numbers, and starting at the log's beginning."""
-    lines = [*numbered]
-    stamps = [_timestamp(text, clock) for _, text in lines]
-    zone_ns = _zone(next(filter(None, stamps), None), clock)
-    candidates = [[] if stamp is None else _true_times(stamp, zone_ns, clock) for stamp in stamps]
-
-    for position, (number, _) in enumerate(lines):  # a line without a timestamp may have a recorded time
-        time_ns = _recorded_time(number, clock) if stamps[position] is None else None
-        if time_ns is not None:
-            stamps[position] = Timestamp(time_ns, resolution=DISORDER_NS, end=0)
-            candidates[position] = [(time_ns, time_ns + DISORDER_NS)]
-    if len(clock.pieces) > 1:  # the clock was skewed, so a timestamp may be ambiguous
+    lines = [(number, text, _timestamp(text, clock)) for number, text in numbered]
+    zone_ns = _zone(next((stamp for _, _, stamp in lines if stamp), None), clock)
+    usable_stamps, candidates = [], []
+    for number, _, stamp in lines:
+        usable_stamp, periods = _candidates(number, stamp, zone_ns, clock)
+        usable_stamps.append(usable_stamp)
+        candidates.append(periods)
+    if len(clock.pieces) > 1:  # the clock's offset changed during the run
         candidates = _drop_late(_drop_early(candidates))
-
     times = _estimates(candidates)
+    # A foreign clock differs from the harness's by an unknown amount.
     bounds = [(-UNBOUNDED_NS, UNBOUNDED_NS)] * len(lines) if clock.foreign else _bounds(candidates)
-    placed = []
-    for position, (number, text) in enumerate(lines):
-        usable_stamp = stamps[position] if candidates[position] else None
-        placed.append(Line(number, text, times[position], *bounds[position], usable_stamp))
+    placed = [Line(number, text, times[i], *bounds[i], usable_stamps[i]) for i, (number, text, _) in enumerate(lines)]
     return TimedLog(placed, zone_ns)
-
-
-def _recorded_time(number: int, clock: Clock) -> int | None:
-    """Returns when the backend saw a line being written, if it recorded that."""
-    position = bisect_right(clock.written, (number, UNBOUNDED_NS))
-    if not position:
-        return None
-    _, time_ns = clock.written[position - 1]
-    return time_ns
 
 
 def _timestamp(text: str, clock: Clock) -> Timestamp | None:
@@ -153,16 +147,28 @@ def _zone(first: Timestamp | None, clock: Clock) -> int:
     if first is None or clock.true_times(first.time, first.resolution):
         return 0
     zone_ns = round(first.time / _ZONE_STEP_NS) * _ZONE_STEP_NS
-    return zone_ns if _ZONES_NS[0] <= abs(zone_ns) <= _ZONES_NS[1] else 0
+    return zone_ns if _MIN_ZONE_NS <= abs(zone_ns) <= _MAX_ZONE_NS else 0
 
 
-def _true_times(stamp: Timestamp, zone_ns: int, clock: Clock) -> list[Range]:
-    found = clock.true_times(stamp.time - zone_ns, stamp.resolution)
-    return clock.true_times(stamp.time, stamp.resolution) if zone_ns and not found else found
+def _candidates(
+    number: int, stamp: Timestamp | None, zone_ns: int, clock: Clock
+) -> tuple[Timestamp | None, list[Range]]:
+    """Step 1. Returns a line's timestamp if it is usable, and the line's candidates in order."""
+    if stamp is not None:
+        periods = clock.true_times(stamp.time - zone_ns, stamp.resolution)
+        if zone_ns and not periods:  # this line may be in UTC, unlike the first
+            periods = clock.true_times(stamp.time, stamp.resolution)
+        return (stamp, periods) if periods else (None, [])
+    # The backend may have recorded pairs of a line number and a time. Each also covers the following lines.
+    earlier_records = bisect_right(clock.written, (number, UNBOUNDED_NS))
+    if earlier_records == 0:
+        return None, []
+    _, time_ns = clock.written[earlier_records - 1]
+    return Timestamp(time_ns, resolution=DISORDER_NS, end=0), [(time_ns, time_ns + DISORDER_NS)]
 
 
 def _drop_early(candidates: Sequence[list[Range]]) -> list[list[Range]]:
-    """Removes the times that lie before an earlier line. A line that is out of order keeps all of its times."""
+    """Step 2. Removes the times that lie before an earlier line. A line that is out of order keeps all of its times."""
     kept = []
     floor = -UNBOUNDED_NS  # the earliest time at which the previous line may have been written
     for periods in candidates:
@@ -186,22 +192,8 @@ def _mirror(candidates: Sequence[list[Range]]) -> list[list[Range]]:
     return [sorted((-end, -begin) for begin, end in periods) for periods in reversed(candidates)]
 
 
-def _bounds(candidates: Sequence[list[Range]]) -> list[Range]:
-    """Returns the earliest and latest time of each line. One without candidates is bounded by its neighbours."""
-    upper_bounds, latest = [], UNBOUNDED_NS
-    for periods in reversed(candidates):
-        latest = max((end for _, end in periods), default=latest)
-        upper_bounds.append(latest)
-    bounds, earliest = [], -UNBOUNDED_NS
-    for periods, latest in zip(candidates, reversed(upper_bounds), strict=True):
-        if periods:
-            earliest, _ = periods[0]
-        bounds.append((earliest, max(earliest, latest)))
-    return bounds
-
-
 def _estimates(candidates: Sequence[list[Range]]) -> Sequence[int | None]:
-    """Returns the likeliest time of each line. One without candidates takes the time of the line before it."""
+    """Step 3. Returns the likeliest time of each line. A line without candidates takes the previous line's."""
     first_periods = next(filter(None, candidates), None)
     if first_periods is None:
         return [None] * len(candidates)
@@ -214,9 +206,24 @@ def _estimates(candidates: Sequence[list[Range]]) -> Sequence[int | None]:
 
 
 def _estimate(periods: Sequence[Range], previous: int) -> int:
-    """Picks a time in one of the periods. It prefers those that follow the `previous` line, and then narrow ones."""
+    """Picks the start of the first narrow period after the `previous` line, or else the middle of the first one."""
     following = [(begin, end) for begin, end in periods if end >= previous - DISORDER_NS] or periods
-    narrow = [(begin, end) for begin, end in following if end - begin <= DISORDER_NS] or following
-    begin, end = narrow[0]
-    guess = begin if end - begin <= DISORDER_NS else (begin + end) // 2
+    narrow = [(begin, end) for begin, end in following if end - begin <= DISORDER_NS]
+    begin, end = narrow[0] if narrow else following[0]
+    guess = begin if narrow else (begin + end) // 2
     return max(guess, min(previous, end))  # not before the previous line, as far as the period allows
+
+
+def _bounds(candidates: Sequence[list[Range]]) -> list[Range]:
+    """Step 4. A line without candidates takes its lower bound from the line before, and its upper from the next."""
+    lower_bounds, earliest = [], -UNBOUNDED_NS
+    for periods in candidates:
+        if periods:
+            earliest, _ = periods[0]
+        lower_bounds.append(earliest)
+    upper_bounds, latest = [], UNBOUNDED_NS
+    for periods in reversed(candidates):
+        if periods:
+            latest = max(end for _, end in periods)
+        upper_bounds.append(latest)
+    return [(lower, max(lower, upper)) for lower, upper in zip(lower_bounds, reversed(upper_bounds), strict=True)]
