@@ -5,13 +5,18 @@ Each role has its own quorum, so a kind plans within one role at a time, and see
 the role etcd. Kinds therefore need to know nothing about roles. A cluster of one role uses them unwrapped.
 
 The *replicas* are the nodes of the roles that serve clients. Every other role is a *supporting* one.
-`ClusterView.tiers` has the nodes of each role.
+`ClusterView.tiers` has the nodes of each role. `--nemesis` decides which of them get random faults:
+
+    kill             the replicas and every supporting role. A kind that is `replicas_only` spares the supporting roles
+    kill@etcd        only the role etcd
+    kill,kill@etcd   both of the above
 """
 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cached_property
 from random import Random
@@ -32,6 +37,8 @@ REPLICA_WEIGHT: Final = 2
 
 @dataclass(frozen=True)
 class ByRole(KindWrapper):
+    """Wraps the fault kind `self.kind`, to which it forwards every attribute that it does not define."""
+
     topology: Topology
     named_roles: tuple[str, ...]
     """The roles that `--nemesis` names for this kind, such as "etcd" in "kill@etcd"."""
@@ -42,23 +49,49 @@ class ByRole(KindWrapper):
         """The variants of random faults."""
         if self.only_named_roles:
             return self._variants_in(self.named_roles)
-        return self._replica_variants() | self._variants_in([*self.named_roles, *self._default_roles()])
-
-    def _replica_variants(self) -> dict[str, Variant]:
-        if self._lacks_disks(self._cluster.replicas):
-            return {}
-        return {name: each._replace(weight=each.weight * REPLICA_WEIGHT) for name, each in self.kind.variants.items()}
-
-    def _default_roles(self) -> list[str]:
-        """Returns the supporting roles that get this kind of fault although the user has not named them."""
-        if getattr(self.kind, "replicas_only", is_opt_in(self.kind)):  # an opt-in kind is usually for the replicas
-            return []
-        return [role for role, nodes in self._cluster.tiers.items() if nodes[0] not in self._cluster.replicas]
+        on_replicas = {}
+        if not self._lacks_disks(self._cluster.replicas):
+            for name, variant in self.kind.variants.items():
+                on_replicas[name] = variant._replace(weight=variant.weight * REPLICA_WEIGHT)
+        roles = list(self.named_roles)
+        if not getattr(self.kind, "replicas_only", is_opt_in(self.kind)):  # an opt-in kind is usually for the replicas
+            roles += [role for role, nodes in self._cluster.tiers.items() if nodes[0] not in self._cluster.replicas]
+        return on_replicas | self._variants_in(roles)
 
     @cached_property
     def all_variants(self) -> Mapping[str, Variant]:
         """The variants that a schedule or a user may ask for."""
         return {**self.kind.variants, **self._variants_in(self._cluster.tiers)}
+
+    @cached_property
+    def _cluster(self) -> ClusterView:
+        return ClusterView(tuple(self.topology.names), topology=self.topology)
+
+    def _variants_in(self, roles: Iterable[str]) -> dict[str, Variant]:
+        """Returns each variant, such as "minority@etcd", that would find a target if its role were healthy."""
+        offered = {**self.kind.variants, **getattr(self.kind, "role_variants", {})}
+        variants = {}
+        for role in roles:
+            view = self._healthy_view(role)
+            lacks_api = self.kind.needs in SYSTEM_CAPABILITIES and not view.replicas
+            if lacks_api or self._lacks_disks(view.nodes):
+                continue
+            for name, variant in offered.items():
+                with suppress(NoTarget):  # the role is too small, or its leader is never known
+                    self.kind.plan(name, view, Random(0))
+                    variants[f"{name}{IN_ROLE}{role}"] = variant
+        return variants
+
+    def _healthy_view(self, role: str) -> ClusterView:
+        """Returns a view of a role that pretends to know whichever leaders a run could learn of."""
+        view = self._cluster.in_role(role)
+        if view.replicas:
+            return replace(view, leader=view.nodes[0], deposed=view.nodes[-1])
+        reports_leader = any(node.reports_leader for node in self.topology if node.role == role)
+        return replace(view, leader=view.nodes[0]) if reports_leader else view
+
+    def _lacks_disks(self, nodes: Collection[str]) -> bool:
+        return self.kind.needs == "disks" and all(node.diskless for node in self.topology if node.name in nodes)
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> Injection:
         name, _, role = variant.partition(IN_ROLE)
@@ -70,40 +103,6 @@ class ByRole(KindWrapper):
         if self.kind.needs in SYSTEM_CAPABILITIES:
             view = view.within(view.replicas)
         return self.kind.from_schedule(details, view)
-
-    @cached_property
-    def _cluster(self) -> ClusterView:
-        return ClusterView(tuple(self.topology.names), topology=self.topology)
-
-    def _variants_in(self, roles: Iterable[str]) -> dict[str, Variant]:
-        offered = {**self.kind.variants, **getattr(self.kind, "role_variants", {})}
-        return {
-            f"{name}{IN_ROLE}{role}": variant
-            for role in roles
-            for name, variant in offered.items()
-            if self._is_possible(name, self._cluster.tiers[role])
-        }
-
-    def _is_possible(self, variant: str, nodes: Sequence[str]) -> bool:
-        """Returns False if even a healthy role has no target: it is too small, or its leader is never known."""
-        view = self._cluster.within(nodes)
-        if self._lacks_disks(nodes):
-            return False
-        # Plan the variant once, on a view that pretends to know whichever leaders this role could have.
-        if view.replicas:  # the role serves clients
-            view = replace(view, leader=nodes[0], deposed=nodes[-1])
-        elif self.kind.needs in SYSTEM_CAPABILITIES:
-            return False
-        elif any(node.reports_leader for node in self.topology if node.name in nodes):
-            view = replace(view, leader=nodes[0])
-        try:
-            self.kind.plan(variant, view, Random(0))
-        except NoTarget:
-            return False
-        return True
-
-    def _lacks_disks(self, nodes: Collection[str]) -> bool:
-        return self.kind.needs == "disks" and all(node.diskless for node in self.topology if node.name in nodes)
 
 
 def by_role(

@@ -1,15 +1,18 @@
-"""Runs one fault, from its `Begin` command until it is healed.
+"""Runs one fault, from its `Begin` command until it is healed. Each fault has its own task, so none delays another.
 
-    planned -> injected and verified -> active (sustained) -> healed and verified
-       |           |
-       |           +- no effect: undone and retried
-       +- no target: retried
+1. Plan. The fault's kind chooses targets from a view of the cluster, and returns an `Injection`.
+2. Inject, and verify the effect. Without a target or an effect, go back to step 1 after a moment.
+3. Sustain the fault until its end is requested.
+4. Heal, with retries. A fault that could not be healed keeps its injection, and the nemesis calls `heal` again later.
 
-Each fault runs in its own task, so that a slow one delays no other. A fault that could not be healed keeps its
-injection, and is retried when the nemesis heals everything.
+Each pass through step 1 is a *poll*. The history records *attempts*, each with an id. For the command f3, for example:
 
-Each *poll* looks for a target. The history records each injection as one *attempt*, and likewise each series of polls
-that found no target.
+    polls 1-3   there is no leader to kill   f3     fail (no-target), recorded once
+    poll 4      the kill has no effect       f3.2   fail (no-effect), and undone
+    poll 5      the kill works               f3.3   ok
+
+A command is *random* if it neither gives `exact` details nor must `insist` on its variant. Only then may a retry use
+another variant.
 """
 
 from __future__ import annotations
@@ -19,15 +22,15 @@ from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from itertools import count
 from random import Random
-from typing import Any, Final, Protocol
+from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.crash_points import SEMANTICS
-from raftstorm.checkers.events import NEMESIS, EventType
-from raftstorm.checkers.fault_effects import Effect, Effects
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group
+from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.nemesis.targets import choose_leader, without_leader
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import (
@@ -58,64 +61,6 @@ HEAL_BACKOFF_S: Final = 0.25
 """Doubles after each attempt. In total, it lets a server that another fault killed restart and report its clock."""
 MAX_HEAL_BACKOFF_S: Final = 1.0
 QUORUM_RECOVERING: Final = "a quorum was lost, and has not recovered yet"
-
-
-class EventSink(Protocol):
-    """The part of a recorder that the nemesis needs."""
-
-    def record(
-        self,
-        *,
-        process: int | str,
-        type: EventType,
-        f: str,
-        value: Any,
-        error: str | None = None,
-        fault: str | None = None,
-        evidence: Any = None,
-        effects: list[str] | None = None,
-    ) -> object: ...
-
-
-class LoggedAction:
-    """A nemesis action in the history. Creating it records the invocation, and each method records a completion.
-
-    `ok` means that the effect was verified. `fail` means that there was no target or no effect, and that everything was
-    undone. `info` means that the harness lost control of a node, so the fault counts as active until it is healed."""
-
-    def __init__(
-        self,
-        sink: EventSink,
-        f: str,
-        value: dict[str, Any],
-        *,
-        fault: str | None = None,
-        effects: Effects | None = None,
-    ) -> None:
-        self._sink, self._f, self._value, self._fault = sink, f, value, fault
-        self._effects = None if effects is None else sorted(map(str, effects))
-        self._record(EventType.INVOKE)
-
-    def ok(self, evidence: Any) -> None:
-        self._record(EventType.OK, evidence=evidence)
-
-    def fail(self, error: str, evidence: Any = None) -> None:
-        self._record(EventType.FAIL, error=error, evidence=evidence)
-
-    def info(self, error: str, evidence: Any = None) -> None:
-        self._record(EventType.INFO, error=error, evidence=evidence)
-
-    def _record(self, type: EventType, *, error: str | None = None, evidence: Any = None) -> None:
-        self._sink.record(
-            process=NEMESIS,
-            type=type,
-            f=self._f,
-            value=self._value,
-            fault=self._fault,
-            error=error,
-            evidence=evidence,
-            effects=self._effects,
-        )
 
 
 @dataclass(frozen=True)
@@ -165,16 +110,16 @@ class FaultLifecycle:
         self._scopes = {scope for scope in named_groups(command.exact) if scope}
         """The groups, tiers and keys that the details name, such as "shard-1" in "leader@shard-1"."""
         self._attempts = 0
-        self._has_recorded_no_target = False
-        self._given_up = Event(context.world)
-        self._healing_postponed_by: list[Task[None]] = []
-        self._heal_entry: LoggedAction | None = None
-        """The record of the healing in progress."""
-        self._failed_healing: Evidence | None = None
-        """The evidence of the latest attempt to heal the fault, if that failed."""
-        self.is_healing = False
         self.fault = command.fault
         """The id of the latest attempt."""
+        self._given_up = Event(context.world)
+
+        self._healing_postponed_by: list[Task[None]] = []
+        self._open_heal_entry: LoggedAction | None = None
+        """The record of the healing in progress."""
+        self._last_failed_healing: Evidence | None = None
+        """The evidence of the latest attempt to heal the fault, if that failed."""
+        self.is_healing = False
         self.heal_error: str | None = None
         """The reason why the fault could not be healed."""
 
@@ -194,8 +139,13 @@ class FaultLifecycle:
         return self.held or cut_off
 
     @property
-    def label(self) -> str:
-        return f"{self._kind.name} {self._recorded_variant} {self.fault}"
+    def _is_random(self) -> bool:
+        return not self._command.insist and self._command.exact is None
+
+    @property
+    def _role(self) -> str:
+        """The role that the variant names, such as "etcd" for "minority@etcd", or an empty string."""
+        return self._variant.partition(IN_ROLE)[2]
 
     @property
     def _recorded_variant(self) -> str:
@@ -204,9 +154,8 @@ class FaultLifecycle:
         return without_leader(self._variant) if is_leaderless else self._variant
 
     @property
-    def _role(self) -> str:
-        """The role that the variant names, such as "etcd" for "minority@etcd", or an empty string."""
-        return self._variant.partition(IN_ROLE)[2]
+    def label(self) -> str:
+        return f"{self._kind.name} {self._recorded_variant} {self.fault}"
 
     @property
     def is_given_up(self) -> bool:
@@ -256,7 +205,7 @@ class FaultLifecycle:
             async with self._context.world.timeout(LATE_FAULT_DURATION_S):
                 await self._given_up.wait()
 
-    # Injecting
+    # 1 and 2. Planning and injecting
 
     async def _inject_with_retries(self) -> None:
         """Retries until the fault takes effect, or time or attempts run out."""
@@ -266,46 +215,31 @@ class FaultLifecycle:
             self._variant = EXACT
         else:
             self._variant = self._command.variant or variants.next()
+        lacked_target = False
         for poll in count(1):
-            if await self._try_to_inject(rng) or self._command.once or self._attempts == MAX_ATTEMPTS:
+            await self._look_up_targets()
+            self._view = self._context.get_view()
+            try:  # nothing is awaited until `_injection` is set, so two faults cannot claim the same node
+                self._view = self._choose_group(self._view, rng)
+                self._injection = self._plan(self._view, rng)
+            except NoTarget as error:
+                if isinstance(error, Finished) and self._is_random:  # its kind has already reached every node
+                    self.give_up()
+                elif not lacked_target:
+                    self._log_new_attempt(None).fail(f"no-target: {error}")
+                lacked_target = True
+            else:
+                lacked_target = False
+                if await self._inject(self._injection):
+                    return
+
+            if self._command.once or self._attempts == MAX_ATTEMPTS:
                 return
             await self._context.world.sleep(POLL_INTERVAL_S)
             if not self._should_poll_again(poll):
                 return
             if poll % POLLS_PER_VARIANT == 0 and self._is_random:
                 self._variant = variants.next()
-
-    def _should_poll_again(self, polls: int) -> bool:
-        if self.is_given_up:
-            return False
-        is_untested = self._kind.name not in self._context.effective  # the run would be inconclusive without it
-        must_reach_every_node = stage_of(self._kind) > 0
-        if self._is_random and (is_untested or must_reach_every_node):
-            return True
-        return not self._end_requested.done() and polls != MAX_TARGET_POLLS
-
-    @property
-    def _is_random(self) -> bool:
-        """True if the command neither insists on its variant nor gives exact details."""
-        return not self._command.insist and self._command.exact is None
-
-    async def _try_to_inject(self, rng: Random) -> bool:
-        """Returns True if the fault is now active, or might be."""
-        await self._look_up_targets()
-        self._view = self._context.get_view()
-        try:
-            self._view = self._choose_group(self._view, rng)
-            injection = self._plan(self._view, rng)
-        except NoTarget as error:
-            if isinstance(error, Finished) and self._is_random:
-                self.give_up()
-            else:
-                self._record_no_target(str(error))
-            return False
-        # Nothing is awaited between taking the view and this line, so two faults cannot claim the same node.
-        self._injection = injection
-        self._has_recorded_no_target = False
-        return await self._begin(injection, self._log_new_attempt(injection))
 
     async def _look_up_targets(self) -> None:
         """Finds what status polls do not show: the group of "leader@key:x", and the node of "leader@etcd"."""
@@ -341,20 +275,15 @@ class FaultLifecycle:
             raise NoTarget(QUORUM_RECOVERING)
         return injection
 
-    def _record_no_target(self, reason: str) -> None:
-        """Records one failure for a series of polls without a target."""
-        if not self._has_recorded_no_target:
-            self._has_recorded_no_target = True
-            self._log_new_attempt(None).fail(f"no-target: {reason}")
-
     def _log_new_attempt(self, injection: Injection | None) -> LoggedAction:
         """Starts a new injection attempt, with its own id in the history."""
         self._attempts += 1
         self.fault = self._command.fault if self._attempts == 1 else f"{self._command.fault}.{self._attempts}"
         return self._log_action("begin", injection)
 
-    async def _begin(self, injection: Injection, entry: LoggedAction) -> bool:
+    async def _inject(self, injection: Injection) -> bool:
         """Injects the fault, and undoes it if it has no effect. Returns True if it is now active, or might be."""
+        entry = self._log_new_attempt(injection)
         try:
             evidence = await injection.begin(self.fault, self._context.capabilities)
         except ControlError as error:
@@ -379,6 +308,18 @@ class FaultLifecycle:
         if affected_traffic(evidence.details):
             self._context.met_traffic.add(self._kind.name)
 
+    def _should_poll_again(self, polls: int) -> bool:
+        """Polling normally ends with the fault's time. It goes on if the run cannot do without a random fault."""
+        if self.is_given_up:
+            return False
+        is_untested = self._kind.name not in self._context.effective
+        must_reach_every_node = stage_of(self._kind) > 0  # as in a rolling upgrade
+        if self._is_random and (is_untested or must_reach_every_node):
+            return True
+        return not self._end_requested.done() and polls != MAX_TARGET_POLLS
+
+    # 3. Sustaining
+
     def _start_sustaining(self, injection: Injection) -> Task[None] | None:
         sustain = getattr(injection, "sustain", None)
         if sustain is None:
@@ -391,48 +332,22 @@ class FaultLifecycle:
         except ControlError as error:
             self._log({"action": "sustain"}).info(f"control: {error}")
 
-    # Healing
+    # 4. Healing
 
     async def heal(self) -> None:
         """Heals the fault and records the outcome. A failure sets `heal_error`."""
         if self._injection is None:
             return
         self.is_healing = True
-        self._heal_entry, self._failed_healing = self._log_action("end", self._injection), None
+        self._open_heal_entry, self._last_failed_healing = self._log_action("end", self._injection), None
         self._record_healing(await self._end_repeatedly(self._injection))
-
-    def report_overdue(self) -> str | None:
-        """Returns why the fault is still active at the deadline for healing, or None if it is not.
-
-        A failed attempt is recorded as if it were the last, so that a server that cannot start counts as crashed."""
-        if self._injection is None:
-            return None
-        if self._heal_entry is not None and self._failed_healing is not None:
-            self._record_healing(self._failed_healing)
-        where = ", ".join(self.targets) or "the cluster"
-        reason = self.heal_error or f"it has not ended on {where}"
-        return f"{self.label}: {reason}"
-
-    def _record_healing(self, evidence: Evidence) -> None:
-        # `report_overdue` may have completed the entry already. A later outcome then gets a new one.
-        entry = self._heal_entry or self._log_action("end", self._injection)
-        self._heal_entry = None
-        self._note_traffic(evidence)
-        if evidence.effective:
-            self._injection, self.heal_error = None, None
-            entry.ok(evidence.details)
-            return
-        self.heal_error = evidence.reason or "it is still in force"
-        # If control of a node was lost (`_end_once`), the outcome is indeterminate.
-        record = entry.info if evidence.details.get("control") else entry.fail
-        record(f"not-lifted: {self.heal_error}", evidence.details)
 
     async def _end_repeatedly(self, injection: Injection) -> Evidence:
         evidence = await self._end_once(injection)
         for attempt in range(MAX_HEAL_ATTEMPTS - 1):
             if evidence.effective:
                 break
-            self._failed_healing = evidence
+            self._last_failed_healing = evidence
             await self._context.world.sleep(min(HEAL_BACKOFF_S * 2**attempt, MAX_HEAL_BACKOFF_S))
             evidence = await self._end_once(injection)
         return evidence
@@ -448,6 +363,33 @@ class FaultLifecycle:
                 evidence = Evidence(effective=False, details={"control": str(error)}, reason=str(error))
             if evidence.effective or not self._healing_postponed_by:
                 return evidence
+
+    def report_overdue(self) -> str | None:
+        """Returns why the fault is still active at the deadline for healing, or None if it is not.
+
+        A failed attempt is recorded as if it were the last, so that a server that cannot start counts as crashed."""
+        if self._injection is None:
+            return None
+        if self._open_heal_entry is not None and self._last_failed_healing is not None:
+            self._record_healing(self._last_failed_healing)
+        where = ", ".join(self.targets) or "the cluster"
+        reason = self.heal_error or f"it has not ended on {where}"
+        return f"{self.label}: {reason}"
+
+    def _record_healing(self, evidence: Evidence) -> None:
+        # `report_overdue` may have completed the entry already. A later outcome then gets a new one.
+        entry = self._open_heal_entry or self._log_action("end", self._injection)
+        self._open_heal_entry = None
+        self._note_traffic(evidence)
+        if evidence.effective:
+            self._injection, self.heal_error = None, None
+            entry.ok(evidence.details)
+            return
+        self.heal_error = evidence.reason or "it is still in force"
+        if evidence.details.get("control"):  # control of a node was lost, so the outcome is indeterminate
+            entry.info(f"not-lifted: {self.heal_error}", evidence.details)
+        else:
+            entry.fail(f"not-lifted: {self.heal_error}", evidence.details)
 
     # Recording in the history
 

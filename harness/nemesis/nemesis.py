@@ -29,8 +29,9 @@ from raftstorm.harness.nemesis.commands import (
     check_command,
     check_kinds,
 )
-from raftstorm.harness.nemesis.fault_lifecycle import EventSink, FaultContext, FaultLifecycle, LoggedAction
+from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
 from raftstorm.harness.nemesis.leadership import LEADER, Leadership
+from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.nemesis.node_trigger import NodeTrigger
 from raftstorm.harness.nemesis.targets import spares_quorum
 from raftstorm.harness.nemesis.trigger import is_triggered

@@ -21,7 +21,8 @@ from raftstorm.checkers.coverage.fault_coverage import NOT_FIRED, TRIGGERED_BY
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, STEPS
-from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle, LoggedAction
+from raftstorm.harness.nemesis.fault_lifecycle import FaultContext, FaultLifecycle
+from raftstorm.harness.nemesis.logged_action import LoggedAction
 from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.trigger import parse_steps
 from raftstorm.harness.nemesis.trigger_actions import action_details, action_kind

@@ -1,13 +1,17 @@
 """Checks that accepted work and replicas advance, and decides which final reads came too early to count.
 
-Some systems accept a request and do its work later. A `Backlog` follows the history, and records each `Pause` in which
-such work was waiting, no fault was active, and no read showed an advance. A pause means one of three things:
+Some systems accept a request and do its work later. A `Pause` is a period in which such work was waiting, no fault was
+active, and no read showed an advance. It means one of three things:
 
     it is shorter than the system's limit              the work may yet be done, so final reads in it are premature
     it is longer, and nothing completes (`is_stall`)   work has stalled, which is the anomaly that is reported here
     it is longer, but later requests have completed    the waiting ones are lost, which the workload's checker reports
 
-`ReplicaLag` likewise finds a replica that stays behind its leader.
+The check has three steps:
+
+1. Replay the history into a `Backlog`, which records the `pauses` that have ended, and when work last `advanced`.
+2. `settled_recording` removes the premature final reads, so that the workloads' checkers do not call late work lost.
+3. `result` reports stalled work, and replicas that stayed behind their leader.
 """
 
 from __future__ import annotations
@@ -21,10 +25,12 @@ import msgspec
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.progress import NS, PROGRESS, STALLED, Backlog, Pause, ReplicaLag
+from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.stats import quantiles
 from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.run.driver.coordinator import FINAL_READS
@@ -47,6 +53,51 @@ class FinalReads(NamedTuple):
     """The pause that was going on at their end, or None if no work was waiting."""
 
 
+def _replay(history: History, run: RunOutline, backlog: Backlog) -> list[FinalReads]:
+    """Feeds the history to the backlog, and returns each series of final reads."""
+    _, main_end_ns = run.main
+    restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
+    done_steps = {step.name for step in run.steps if step.done}
+    series = []
+    for step, events in ((FINAL_READS, history.events[:restart]), (READS_PHASE, history.events[restart:])):
+        for event in events:
+            backlog.observe(event)
+        if events:
+            after_main = [event for event in events if event.time > main_end_ns]
+            series.append(FinalReads(after_main, step in done_steps, backlog.pause()))
+    return series
+
+
+class _WorkLimit(NamedTuple):
+    """How long a pause of the work may last."""
+
+    seconds: float
+    timed_out: Sequence[Pause] = ()
+    """The pauses at which a run of release 0.7 stopped waiting. It timed its limit from the first final read, so
+    these count as too long if they lasted for half of it."""
+
+    def is_exceeded_by(self, pause: Pause) -> bool:
+        return pause.length_s >= (self.seconds / 2 if pause in self.timed_out else self.seconds)
+
+
+def _work_limit(terms: RecoveryTerms, settings: Sequence[str], final_reads: Sequence[FinalReads]) -> _WorkLimit:
+    """Returns the stored limit. Release 0.7 stored none, so its parameters or the length of its final reads tell."""
+    if terms.work_limit_s:
+        return _WorkLimit(terms.work_limit_s)
+    timed_out = []
+    if terms.work_limit_s is None:
+        timed_out = [reads.pause for reads in final_reads if reads.is_done and reads.pause]
+    parameters = {name: text for name, _, text in (setting.partition("=") for setting in settings)}
+    value = parameters.get("convergence_timeout_s", "")
+    if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
+        return _WorkLimit(float(value), timed_out)
+    for reads in final_reads:
+        times = [event.time for event in reads.events if event.final]
+        if times and reads.is_done and reads.pause:
+            return _WorkLimit(max(1, (times[-1] - times[0]) // NS), timed_out)
+    return _WorkLimit(terms.limit_s, timed_out)
+
+
 @dataclass
 class ProgressCheck:
     recording: Recording
@@ -56,18 +107,26 @@ class ProgressCheck:
     """The run's NAME=VALUE parameters."""
 
     def __post_init__(self) -> None:
-        assert self.run.recovery is not None
+        history, terms = self.recording.history, self.run.recovery
+        assert terms is not None
         _, self._main_end_ns = self.run.main
-        self._replica_limit_s = self.run.recovery.limit_s
-        self._stored_work_limit_s = self.run.recovery.work_limit_s
-        """None for a system without background work, and for every run of release 0.7."""
-        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, self._stored_work_limit_s or NOTABLE_PAUSE_S))
-        self._final_reads = [*self._feed_backlog()]
-        self._work_limit_s = self._stored_work_limit_s or self._limit_of_release_07_s()
+        self._backlog = Backlog(min_pause_s=min(NOTABLE_PAUSE_S, terms.work_limit_s or NOTABLE_PAUSE_S))
+        has_eventual_reads = any(event.final or event.read == "eventual" for event in history.events)
+        may_have_work = terms.work_limit_s is not None or has_eventual_reads
+        self._final_reads = _replay(history, self.run, self._backlog) if may_have_work else []
+        self._work_limit = _work_limit(terms, self.settings, self._final_reads)
+        self._replica_limit_s = terms.limit_s
+
+    def _are_premature(self, reads: FinalReads) -> bool:
+        """Returns True if waiting could have changed these reads: they were cut short, or work may yet be done."""
+        if reads.pause is None:
+            return not reads.is_done
+        is_work_lost = self._work_limit.is_exceeded_by(reads.pause) and not reads.pause.is_stall
+        return not is_work_lost
 
     def settled_recording(self) -> Recording:
         """Returns the recording without premature final reads, except that those of sets become ordinary reads."""
-        premature = [event for reads in self._final_reads if not self._is_settled(reads) for event in reads.events]
+        premature = [event for reads in self._final_reads if self._are_premature(reads) for event in reads.events]
         if not any(event.final for event in premature):
             return self.recording
         premature_reads = {event.index for event in premature if event.read is not None}
@@ -97,43 +156,16 @@ class ProgressCheck:
             result.verdict, result.anomalies = Verdict.INVALID, anomalies
         return result
 
-    def _feed_backlog(self) -> Iterator[FinalReads]:
-        """Feeds the history to the backlog, and yields its state at the end of each series of final reads."""
-        history = self.recording.history
-        has_eventual_reads = any(each.final or each.read == "eventual" for each in history.events)
-        if self._stored_work_limit_s is None and not has_eventual_reads:
-            return
-        restart_index = next(
-            (event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events)
-        )
-        before_restart, after_restart = history.events[:restart_index], history.events[restart_index:]
-        done = {step.name for step in self.run.steps if step.done}
-        for step, events in ((FINAL_READS, before_restart), (READS_PHASE, after_restart)):
-            for event in events:
-                self._backlog.observe(event)
-            if events:
-                after_main = [event for event in events if event.time > self._main_end_ns]
-                yield FinalReads(after_main, step in done, self._backlog.pause())
-
-    def _exceeds_limit(self, pause: Pause) -> bool:
-        return pause.length_s >= self._work_limit_s or self._timed_out_in_release_07(pause)
-
-    def _is_settled(self, reads: FinalReads) -> bool:
-        """Returns True if waiting could not have changed these reads: no work was left, or what was left is lost."""
-        if reads.pause is None:
-            return reads.is_done
-        return self._exceeds_limit(reads.pause) and not reads.pause.is_stall
-
     def _stalled_work(self) -> Iterator[Anomaly]:
         """Yields the first pause that outlasted the limit. Lost requests are left to the checker of their set."""
         ongoing = [reads.pause for reads in self._final_reads if reads.pause]
-        too_long = [pause for pause in (*self._backlog.pauses, *ongoing) if self._exceeds_limit(pause)]
+        too_long = [pause for pause in (*self._backlog.pauses, *ongoing) if self._work_limit.is_exceeded_by(pause)]
         nothing_was_lost = not self._backlog.waiting()  # then a pause that looked like a loss was a stall after all
         stalls = [pause for pause in too_long if pause.is_stall or nothing_was_lost]
         if not stalls:
             return
         first = min(stalls, key=lambda pause: pause.since_ns)
-        text = f"{describe_pause(first, self.evidence)} (the limit is {self._work_limit_s:g} s)"
+        text = f"{describe_pause(first, self.evidence)} (the limit is {self._work_limit.seconds:g} s)"
         if resumption := self._resumption(first):
             text += f". {resumption}, and nothing was lost" if nothing_was_lost else f". {resumption}"
         yield _anomaly(first, text)
@@ -166,18 +198,18 @@ class ProgressCheck:
     def _unfinished_work(self) -> str | None:
         """Returns why the verdict is unknown if requests were waiting at the end, but not for long enough to fail."""
         reads = self._final_reads[-1]
-        if reads.pause is None or self._is_settled(reads):
+        if reads.pause is None or not self._are_premature(reads):
             return None
         pause, waiting = reads.pause, plural(reads.pause.waiting, "accepted request")
         last_advance_ns = pause.advanced.earliest
         if reads.is_done and last_advance_ns > self._main_end_ns:
             return f"the backlog was still shrinking at the end, with {waiting} left: {CAPACITY}"
         if pause.is_stall and pause.length_s >= 1:
-            limit = f"the limit of {self._work_limit_s:g} s"
+            limit = f"the limit of {self._work_limit.seconds:g} s"
             text = f"{describe_pause(pause, self.evidence)} at the last read, before {limit}"
             logged = logged_reason(last_advance_ns, pause.until_ns, None, self.evidence)
             return text + "".join(claim.text for claim in logged)
-        waited = f"{pause.length_s:.0f} s of the limit of {self._work_limit_s:g} s"
+        waited = f"{pause.length_s:.0f} s of the limit of {self._work_limit.seconds:g} s"
         return f"{waiting} had waited for only {waited} at the last read"
 
     def _warnings(self) -> Iterator[str]:
@@ -188,8 +220,9 @@ class ProgressCheck:
         drained_s = self._time_to_drain_s()
         if longest and resumption:
             text = describe_pause(longest, self.evidence)
-            yield f"{text[0].upper()}{text[1:]}. {resumption}. That is within the limit of {self._work_limit_s:g} s."
-        elif drained_s > self._work_limit_s:
+            limit_s = self._work_limit.seconds
+            yield f"{text[0].upper()}{text[1:]}. {resumption}. That is within the limit of {limit_s:g} s."
+        elif drained_s > self._work_limit.seconds:
             yield f"The backlog took {drained_s:.0f} s to drain after the last request: {CAPACITY}."
 
     def _time_to_drain_s(self) -> float:
@@ -199,27 +232,6 @@ class ProgressCheck:
         healed_ns = max(self._main_end_ns, self._backlog.quiet.since_ns or 0)
         last_advance_ns = self._backlog.advanced.earliest
         return (last_advance_ns - healed_ns) / NS
-
-    # Runs of release 0.7, which stored no limit for work
-
-    def _limit_of_release_07_s(self) -> float:
-        """Takes the limit from the run's parameters, or else from how long its final reads waited for missing work."""
-        parameters = {name: text for name, _, text in (setting.partition("=") for setting in self.settings)}
-        value = parameters.get("convergence_timeout_s", "")
-        if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
-            return float(value)
-        for reads in self._final_reads:
-            times = [event.time for event in reads.events if event.final]
-            if times and reads.is_done and reads.pause is not None:
-                return max(1, (times[-1] - times[0]) // NS)
-        return self._replica_limit_s
-
-    def _timed_out_in_release_07(self, pause: Pause) -> bool:
-        """Release 0.7 timed its limit from the first final read, so the pause at which it gave up may be shorter."""
-        if self._stored_work_limit_s is not None:
-            return False
-        ended_final_reads = any(reads.is_done and reads.pause == pause for reads in self._final_reads)
-        return ended_final_reads and pause.length_s >= self._work_limit_s / 2
 
 
 def _anomaly(pause: Pause, text: str) -> Anomaly:

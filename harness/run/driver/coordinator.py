@@ -1,11 +1,12 @@
-"""Takes a running cluster through the phases of a run, in real or virtual time.
+"""Takes a running cluster through the phases of a run, in real or virtual time. Each has a section of `Coordinator`:
 
-    wait for a leader -> main phase (clients, faults) -> heal and verify -> final reads -> compare member states
-        -> crash and restart all nodes -> read and compare again
+1. The main phase. The interpreter runs the clients, while a schedule sends commands to the nemesis through a queue.
+2. Healing. All faults end, and the run waits for a leader and for the nodes to catch up.
+3. The final reads, and the comparison of the members' states.
+4. The final restart, if it is planned. All nodes crash and restart, and phase 3 is repeated.
 
-Each step after the main phase is planned in `steps`, and then marked as done, or as skipped with a reason. The verdict
-reports every step that was not done. The caller starts and stops the nodes and stores the results: see
-harness/execution/ and harness/simulation/.
+`steps` lists what follows the main phase. Each step is marked as done, or as skipped with a reason, and the verdict
+reports those that were not done. The caller starts the nodes, calls `wait_leader` and `run`, and stores the results.
 
 A run is *steered* if a user can inject faults while it executes (`--interactive`).
 """
@@ -16,13 +17,11 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
-from functools import partial
 from random import Random
 from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
@@ -41,13 +40,11 @@ from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
-from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
+from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.progress_wait import ProgressWait
-from raftstorm.harness.run.driver.queue_drain import QueueDrain
-from raftstorm.harness.run.driver.read_back import ReadBack
+from raftstorm.harness.run.driver.real_steps import FINAL_CALL_TIMEOUT_S, RealSteps
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.recovery_wait import RecoveryWait, recovery_terms
+from raftstorm.harness.run.driver.recovery_wait import recovery_terms
 from raftstorm.harness.run.driver.replica_comparison import (
     CONVERGENCE_TIMEOUT_S,
     States,
@@ -69,8 +66,6 @@ LEADER_AFTER_HEAL_S: Final = 20.0
 CATCH_UP_S: Final = 30.0
 """How long healed nodes get to catch up before the final reads."""
 FINAL_READS_S: Final = 30.0
-FINAL_CALL_TIMEOUT_S: Final = 3.0
-"""Final reads on real nodes get at least the default timeout. They may be large, and the verdict needs every one."""
 POLL_INTERVAL_S: Final = 0.05
 
 MAIN_PHASE: Final = "the rest of the main phase"
@@ -103,30 +98,35 @@ class Interrupted(msgspec.Struct, frozen=True):
     of: float
 
 
-class _RealSteps:
-    """The waits and extra reads of a run on real nodes. The simulator checks its nodes' state directly instead."""
+def planned_steps(plan: Plan, system: System) -> list[PlannedStep]:
+    """Returns what a run is to do after its main phase, in order."""
+    names = [HEALING, CATCHING_UP, FINAL_READS]
+    if isinstance(system, ReportsState):
+        names.append(COMPARISON)
+    if final_restart.wants_final_restart(plan):
+        names += [final_restart.PHASE, final_restart.READS_PHASE]
+    return [PlannedStep(name) for name in names]
 
-    def __init__(
-        self,
-        plan: Plan,
-        terms: RecoveryTerms,
-        world: World,
-        monitor: Monitor,
-        recorder: Recorder,
-        interpreter: Interpreter,
-        mix: WorkloadMix,
-    ) -> None:
-        self.recovery = RecoveryWait(plan, terms, world, monitor, recorder, interpreter, mix)
-        self.read_back = ReadBack(world, recorder, interpreter, mix)
-        self.queue_drain = QueueDrain(world, recorder, interpreter, mix)
-        self.progress = ProgressWait(terms, world, monitor, recorder, interpreter, mix)
-        self.convergence: Convergence | None = None
-        if convergent_mode(plan) is not None:
-            self.convergence = Convergence(plan, world, recorder, interpreter, mix, self.progress)
 
-    async def between_faults(self) -> bool:
-        """Waits until the nodes serve and work advances. Returns False if either takes too long."""
-        return await self.recovery.between_faults() and await self.progress.between_faults()
+class _ScheduleSwitch:
+    """Holds back scheduled commands while a user has said `random-faults off`. What has already begun still ends."""
+
+    def __init__(self, configured_rate: float, put: Callable[[Command], object]) -> None:
+        self._configured_rate, self._put = configured_rate, put
+        self._is_rate_changed = False
+        self._skipped_faults: set[str] = set()
+
+    def send(self, command: Command, *, is_on: bool) -> None:
+        if isinstance(command, Begin) and not is_on:
+            self._skipped_faults.add(command.fault)
+            return
+        if isinstance(command, End) and command.fault in self._skipped_faults:
+            return
+        if isinstance(command, Load):
+            if not (is_on or self._is_rate_changed):
+                return
+            self._is_rate_changed = command.per_second != self._configured_rate
+        self._put(command)
 
 
 class Coordinator:
@@ -155,6 +155,9 @@ class Coordinator:
         self._recorder = recorder
         self._phase = phase
         self._main_began_ns: int | None = None
+        self._hook_error: PluginError | None = None
+
+        # How the run went, for the caller to store.
         self.interrupted: Interrupted | None = None
         self.caught_up = True
         """False if some node had not applied all committed entries before the final reads."""
@@ -162,29 +165,26 @@ class Coordinator:
         self.steps = {step.name: step for step in planned_steps(plan, environment.system)}
         self.states: States | None = None
         """The members' final states; None if the run ended early or the system does not report them."""
-        self._skipped_faults: set[str] = set()
-        """Scheduled faults that were skipped while the user had them switched off. Their ends are skipped too."""
-        self._rate_overridden = False
-        """True while the schedule has changed the request rate from its configured value."""
         self.manual_requests: dict[str, Mapping[str, Any] | None] = {}
         """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
-        self._hook_error: PluginError | None = None
         self.stopped_after_s: float | None = None
         """The length of the main phase, if the user ended it with `stop`."""
         self.recovery_terms = recovery_terms(plan, LEADER_AFTER_HEAL_S)
-        self._commands: Queue[Any] = Queue(self._world)
 
+        # The parts that do the work.
+        self._commands: Queue[Any] = Queue(self._world)
+        self._schedule_switch = _ScheduleSwitch(self._experiment.rate, self._commands.put)
         if manual_faults is not None:
             manual_faults = by_role(manual_faults, plan.topology)
         self._workload_mix = self._create_workload_mix()
         self._nemesis = self._create_nemesis({**(manual_faults or {}), **plan.kinds})
         self.interpreter = self._create_interpreter()
-        self._real: _RealSteps | None = None
+        self._real: RealSteps | None = None
         if not plan.backend.simulated:
-            self._real = _RealSteps(
+            self._real = RealSteps(
                 plan, self.recovery_terms, self._world, monitor, recorder, self.interpreter, self._workload_mix
             )
-        recorder.subscribe(self._observe)
+        recorder.subscribe(self._forward_load_change)
         self.steering = None if manual_faults is None else self._create_steering(manual_faults)
 
     def _create_workload_mix(self) -> WorkloadMix:
@@ -236,7 +236,7 @@ class Coordinator:
     def busy_nodes(self) -> frozenset[str]:
         return self._nemesis.busy_nodes()
 
-    def _observe(self, event: Event) -> None:
+    def _forward_load_change(self, event: Event) -> None:
         if event.process == NEMESIS and event.f == LOAD:
             self.interpreter.observe(event)
 
@@ -281,9 +281,10 @@ class Coordinator:
         with self._phase(HEALING):
             await self._heal()
 
-        was_stuck = self._is_stuck()
-        await self._read_and_compare(FINAL_READS)
-        if was_stuck and not self._is_stuck():  # the main phase was cut short for a node that did recover after all
+        was_cut_short = self._exceeds_recovery_limit()  # a schedule ends at a node that does not recover
+        await self._run_final_reads(FINAL_READS)
+        await self._compare_members()
+        if was_cut_short and not self._exceeds_recovery_limit():
             self.steps[MAIN_PHASE] = PlannedStep(MAIN_PHASE, skipped="a node recovered only after the recovery limit")
 
         checks_passed = before_restart is None or await before_restart()
@@ -292,7 +293,8 @@ class Coordinator:
                 self._skip(reason, final_restart.PHASE, final_restart.READS_PHASE)
             else:
                 await self._restart_all_nodes()
-                await self._read_and_compare(final_restart.READS_PHASE)
+                await self._run_final_reads(final_restart.READS_PHASE)
+                await self._compare_members()
         await self._close()
 
     async def _close(self) -> None:
@@ -306,7 +308,7 @@ class Coordinator:
         if (error := self.interpreter.close_error) is not None:
             raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
 
-    def _is_stuck(self) -> bool:
+    def _exceeds_recovery_limit(self) -> bool:
         """Returns True if a node, or the whole cluster, has served nothing for longer than the recovery limit."""
         return self._real is not None and bool(self._real.recovery.unrecovered)
 
@@ -315,7 +317,7 @@ class Coordinator:
         for name in names:
             self.steps[name] = PlannedStep(name, skipped=reason, harmless=True)
 
-    # The main phase
+    # 1. The main phase
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
@@ -391,31 +393,20 @@ class Coordinator:
         )
 
     def _put_scheduled(self, command: Command) -> None:
-        """Passes on a scheduled command, unless the user has switched the scheduled faults off."""
-        disabled = self.steering is not None and not self.steering.drawn  # the user has said `random-faults off`
-        if isinstance(command, Load):
-            if self._rate_overridden or not disabled:  # a rate that the schedule has changed must be restored
-                self._rate_overridden = command.per_second != self._experiment.rate
-                self._commands.put(command)
-        elif isinstance(command, Begin) and disabled:
-            self._skipped_faults.add(command.fault)
-        elif isinstance(command, End) and command.fault in self._skipped_faults:
-            return
-        else:
-            self._commands.put(command)
+        self._schedule_switch.send(command, is_on=self.steering is None or self.steering.drawn)
 
     def _put_manual(self, command: Command) -> None:
         if isinstance(command, Begin):
             self.manual_requests[command.fault] = command.exact
         self._commands.put(command)
 
-    # Healing
+    # 2. Healing
 
     async def _heal(self) -> None:
         await self._nemesis.heal_all(deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s))
         await self._wait_ready()
         self.steps[HEALING].done = True
-        if self._is_stuck():
+        if self._exceeds_recovery_limit():
             self._skip(NOT_RECOVERED, CATCHING_UP)
         else:
             await self._wait_caught_up(CATCH_UP_S)
@@ -450,25 +441,20 @@ class Coordinator:
             await self._world.sleep(POLL_INTERVAL_S)
         self.steps[CATCHING_UP].done = self.caught_up  # a success after the final restart does not undo a timeout
 
-    # The final reads
+    # 3. The final reads
 
-    async def _read_and_compare(self, phase: str) -> None:
-        seconds = FINAL_CALL_TIMEOUT_S if self._is_stuck() else FINAL_READS_S  # a stuck node would use up all of it
+    async def _run_final_reads(self, phase: str) -> None:
+        # A node that has not recovered would use up any time that the reads are given.
+        seconds = FINAL_CALL_TIMEOUT_S if self._exceeds_recovery_limit() else FINAL_READS_S
         with self._phase(phase, seconds):
             if self._real is None:
                 await self._run_hook()
                 await self.interpreter.run(self._workload_mix.final(seconds, self.interpreter.keys))
             else:
-                await self._prepare_real_nodes(self._real.progress, self._real.recovery)
-                await self._read_real_nodes(self._real, seconds)
+                await self._real.final_reads(self._system, self._run_hook, seconds)
+                if self.interrupted is None:
+                    await self._real.recovery.after_final_reads()
         self.steps[phase].done = True
-        # If the members differed before the final restart, keep those states, because the restart could hide that.
-        diverged = self.states is not None and compare_states(self.states).anomalies
-        if isinstance(self._system, ReportsState) and not diverged:
-            with self._phase(COMPARISON, CONVERGENCE_TIMEOUT_S):
-                replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
-                self.states = await collect_final_states(self._world, self._system, replicas)
-            self.steps[COMPARISON].done = True
 
     async def _run_hook(self) -> None:
         """Runs the system's `before_final_reads`. An error is kept until after those reads, which may explain it."""
@@ -478,26 +464,17 @@ class Coordinator:
             except PluginError as error:
                 self._hook_error = self._hook_error or error
 
-    async def _prepare_real_nodes(self, progress: ProgressWait, recovery: RecoveryWait) -> None:
-        """Sends a request that shows whether background work goes on, and runs the hook unless that work stalls."""
-        if progress.lacks_fresh_request or progress.backlog.waiting():
-            await recovery.without_load(progress.send_fresh_request)
-        if isinstance(self._system, PreparesFinalReads) and progress.backlog.waiting():
-            await recovery.without_load(partial(progress.unless_stalled, self._run_hook))
-        else:
-            await self._run_hook()
+    async def _compare_members(self) -> None:
+        if not isinstance(self._system, ReportsState):
+            return
+        if self.states is not None and compare_states(self.states).anomalies:
+            return  # the members differed before the final restart, which could hide that
+        with self._phase(COMPARISON, CONVERGENCE_TIMEOUT_S):
+            replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
+            self.states = await collect_final_states(self._world, self._system, replicas)
+        self.steps[COMPARISON].done = True
 
-    async def _read_real_nodes(self, real: _RealSteps, seconds: float) -> None:
-        if self.recovery_terms.assisted:  # the system needed a hook or a restart to recover, so count from now
-            real.recovery.silences.restart(self._world.now())
-        await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
-        await real.queue_drain.run(self._plan.topology.client_nodes, traits(self._system))
-        reads = self._workload_mix.final(seconds, self.interpreter.keys)
-        await real.read_back.run(reads, seconds, real.convergence)
-        if self.interrupted is None:
-            await real.recovery.after_final_reads()
-
-    # The final restart
+    # 4. The final restart
 
     def _reason_not_to_restart(self, checks_passed: bool) -> str | None:
         if self.interrupted is not None:
@@ -507,7 +484,7 @@ class Coordinator:
         convergence = None if self._real is None else self._real.convergence
         if convergence is not None and (reason := convergence.reason_not_to_restart()):
             return reason
-        return NOT_RECOVERED if self._is_stuck() else None
+        return NOT_RECOVERED if self._exceeds_recovery_limit() else None
 
     async def _restart_all_nodes(self) -> None:
         committed = max((status.commit for status in self._monitor.view().values() if status is not None), default=0)
@@ -526,16 +503,6 @@ class Coordinator:
             self._monitor.forget()
             await self._wait_ready()
             await self._wait_caught_up(CATCH_UP_S, committed)
-
-
-def planned_steps(plan: Plan, system: System) -> list[PlannedStep]:
-    """Returns what a run is to do after its main phase, in order."""
-    names = [HEALING, CATCHING_UP, FINAL_READS]
-    if isinstance(system, ReportsState):
-        names.append(COMPARISON)
-    if final_restart.wants_final_restart(plan):
-        names += [final_restart.PHASE, final_restart.READS_PHASE]
-    return [PlannedStep(name) for name in names]
 
 
 def _log(message: str, error: BaseException | None) -> None:

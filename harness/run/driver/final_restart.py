@@ -11,7 +11,7 @@ from typing import Final
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.nemesis.fault_lifecycle import EventSink, LoggedAction
+from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.plugins.fault import FaultKind, declared_by
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import traits

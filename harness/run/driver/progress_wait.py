@@ -1,12 +1,16 @@
 """Waits for accepted work and for lagging replicas to advance, because the next fault would often cure a stall.
 
-Work is an element that a set has accepted, but that reads do not show yet. checkers/cluster/progress.py follows it
-(`Backlog`) and the replicas' applied indexes (`ReplicaLag`). This module supplies the evidence that they need:
+A request adds an element to a set. It is *accepted* when the add succeeds, *waiting* until a read shows the element,
+and then *complete*. A *pause* is the period since waiting work, or a lagging replica, last advanced. It is a *stall* if
+it exceeds its limit: `terms.limit_s` for replicas, and `terms.work_limit_s` for work, which is None if there is none.
 
-- The workload stops reading a key long before its work is done, so the keys with waiting work are read again.
-- A fault may have lost all earlier requests, so a *fresh* one is sent after it, to show whether work goes on.
+Throughout the run, `watch` supplies the reads and polls from which `backlog` and `lag` follow all this. Before each
+fault, `between_faults` then takes four steps:
 
-A *pause* is the period since waiting work, or a lagging replica, last advanced. One that exceeds its limit is a stall.
+1. Send a *fresh* request, unless one was accepted since the last fault, which may have lost all earlier ones.
+2. Wait until work has resumed.
+3. Wait while the backlog shrinks.
+4. Wait until each lagging replica has advanced.
 """
 
 from __future__ import annotations
@@ -60,18 +64,26 @@ class ProgressWait:
         self.lag = ReplicaLag(terms.limit_s)
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
         """When to stop waiting for the first completed work. Some systems show no work during the main phase."""
-        self._backlog_awaited_after_ns: int | None = None
-        """The end of the last fault after which `_wait_for_backlog` has waited."""
+        self._handled_fault_end_ns: int | None = None
+        """The end of the last fault for which step 3 has run. It runs only once after each fault."""
         self._probes = count()
-        self._elements = count(FIRST_FRESH_ELEMENT)
+        self._fresh_elements = count(FIRST_FRESH_ELEMENT)
         self._latest_key: Key = None
         """The set that has most recently accepted an element."""
-        self._is_answered = False
+        self._has_fresh_response = False
         """Whether the current fresh request has had its response."""
         recorder.subscribe(self.lag.observe)
         if terms.work_limit_s is not None:
             recorder.subscribe(self.backlog.observe)
             recorder.subscribe(self._observe_addition)
+
+    def _observe_addition(self, event: Event) -> None:
+        if event.f != "add" or event.type is EventType.INVOKE or event.key not in self.backlog.reads:
+            return
+        if event.type is EventType.OK:
+            self._latest_key = event.key
+        if type(event.value) is int and event.value >= FIRST_FRESH_ELEMENT:
+            self._has_fresh_response = True
 
     @property
     def has_stalled(self) -> bool:
@@ -87,23 +99,67 @@ class ProgressWait:
             if oldest is not None and oldest.time < self._world.now() - REREAD_AFTER_NS:
                 self._send(read_of(oldest.key, oldest))
 
+    def _observe_polls(self) -> None:
+        if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
+            return
+        for node, sample in self._monitor.samples.items():
+            role, applied = (sample.status.role, sample.status.applied) if sample.status else (None, 0)
+            self.lag.observe_poll(node, sample.time, role, applied)
+
+    def _send(self, probe: Invocation) -> bool:
+        """Sends an operation, or returns False if none of its workload's processes is free."""
+        free = self._interpreter.free_processes(self._mix.threads_of(probe))
+        if not free:
+            return False
+        # The processes take turns, because a node may show only the additions that were sent to it.
+        process = free[next(self._probes) % len(free)]
+        self._interpreter.interject(msgspec.structs.replace(probe, process=process))
+        return True
+
     async def between_faults(self) -> bool:
         """Waits until work and replicas have advanced since the last fault. Returns False if one has stalled."""
         if self.lacks_fresh_request:
             await self.send_fresh_request()
-        if self.terms.work_limit_s is not None:  # only a system with background work has this limit
-            await self._wait_while(self._awaits_fresh_work, UNCONFIRMED_LIMITS * self.terms.work_limit_s)
-        await self._wait_for_backlog()
+        if self.terms.work_limit_s is not None:
+            await self._wait_while(self._is_work_yet_to_resume, UNCONFIRMED_LIMITS * self.terms.work_limit_s)
+        last_fault_end_ns = self.backlog.quiet.since_ns
+        if self._handled_fault_end_ns != last_fault_end_ns:  # a second wait would be for a burst of the schedule
+            self._handled_fault_end_ns = last_fault_end_ns
+            await self._wait_while_backlog_shrinks()
         return not self.has_stalled and await self.for_replicas()
 
-    async def _wait_for_backlog(self) -> None:
-        """Lets the workers finish the backlog that a fault has left, so that the next episode does not add to it.
+    @property
+    def lacks_fresh_request(self) -> bool:
+        """True if the run has background work, but no request was accepted since the last fault."""
+        last_fault_end_ns = self.backlog.quiet.since_ns or 0  # None while a fault is active
+        return self._latest_key is not None and self.backlog.newest_accepted_ns < last_fault_end_ns
 
-        It waits only once after each fault. Otherwise it would also wait for a burst that the schedule has begun."""
-        last_fault_end_ns = self.backlog.quiet.since_ns
-        if self._backlog_awaited_after_ns == last_fault_end_ns:
-            return
-        self._backlog_awaited_after_ns = last_fault_end_ns
+    async def send_fresh_request(self) -> None:
+        """Step 1. Adds one more element, to show whether work goes on."""
+        began_ns = self._world.now()
+        for _ in range(MAX_FRESH_REQUESTS):
+            self._has_fresh_response = False
+            if self._send(Invocation(f="add", key=self._latest_key, value=next(self._fresh_elements))):
+                await self._wait_while(lambda: not self._has_fresh_response, RESPONSE_TIMEOUT_S)
+            if self.backlog.newest_accepted_ns >= began_ns:
+                return
+            await self._world.sleep(POLL_INTERVAL_S)
+
+    def _is_work_yet_to_resume(self) -> bool:
+        """Step 2. Requests from before the last fault are not awaited, because they may be redelivered much later."""
+        backlog, pause = self.backlog, self.backlog.pause()
+        if backlog.advanced == NO_ADVANCE:  # no work has completed yet, so a worker may still be starting
+            return bool(backlog.waiting()) and self._world.now() < self._first_work_deadline_ns
+        if pause is None or self.lacks_fresh_request or self.has_stalled:
+            return False  # there is nothing to wait for, or the limit has passed
+        last_fault_end_ns = pause.quiet_ns
+        if backlog.newest_complete_ns >= last_fault_end_ns:
+            return False  # a request that was sent after the fault has completed
+        # Older work counts too, unless it completed so soon after the fault that it may already have been running.
+        return backlog.advanced.earliest < last_fault_end_ns + IN_PROGRESS_NS
+
+    async def _wait_while_backlog_shrinks(self) -> None:
+        """Step 3. Lets the workers finish what a fault has left, so that the next fault does not add to it."""
         for _ in range(CATCH_UP_ROUNDS):
             before = self._count_waiting()
             await self._wait_while(self._is_behind, CATCH_UP_ROUND_S)
@@ -118,7 +174,7 @@ class ProgressWait:
         return sum(map(len, self.backlog.waiting().values()))
 
     async def for_replicas(self) -> bool:
-        """Waits until each lagging replica has advanced. Returns False if one has stalled."""
+        """Step 4. Waits until each lagging replica has advanced. Returns False if one has stalled."""
         last_advances = {node: pause.advanced for node, pause in self.lag.pauses().items()}
 
         def is_paused() -> bool:
@@ -141,64 +197,7 @@ class ProgressWait:
         finally:
             running.cancel()
 
-    @property
-    def lacks_fresh_request(self) -> bool:
-        """True if the run has background work, but no request was accepted since the last fault."""
-        last_fault_end_ns = self.backlog.quiet.since_ns or 0  # None while a fault is active
-        return self._latest_key is not None and self.backlog.newest_accepted_ns < last_fault_end_ns
-
-    async def send_fresh_request(self) -> None:
-        """Adds one more element, to show whether work goes on. The fault may have lost all earlier requests."""
-        began_ns = self._world.now()
-        for _ in range(MAX_FRESH_REQUESTS):
-            self._is_answered = False
-            if self._send(Invocation(f="add", key=self._latest_key, value=next(self._elements))):
-                await self._wait_while(lambda: not self._is_answered, RESPONSE_TIMEOUT_S)
-            if self.backlog.newest_accepted_ns >= began_ns:
-                return
-            await self._world.sleep(POLL_INTERVAL_S)
-
-    def _awaits_fresh_work(self) -> bool:
-        """Returns True while it is still open whether work goes on after the last fault.
-
-        Requests from before the fault are not awaited, because they may be redelivered much later."""
-        backlog, pause = self.backlog, self.backlog.pause()
-        if backlog.advanced == NO_ADVANCE:  # no work has completed yet, so a worker may still be starting
-            return bool(backlog.waiting()) and self._world.now() < self._first_work_deadline_ns
-        if pause is None or self.lacks_fresh_request or self.has_stalled:
-            return False
-        faults_ended_ns = pause.quiet_ns
-        has_completed_fresh_work = backlog.newest_complete_ns >= faults_ended_ns
-        # An advance right after the fault may only be the end of a job that was already running.
-        has_advanced_later = backlog.advanced.earliest >= faults_ended_ns + IN_PROGRESS_NS
-        return not (has_completed_fresh_work or has_advanced_later)
-
     async def _wait_while(self, is_waiting: Callable[[], bool], timeout_s: float) -> None:
         deadline_ns = self._world.now() + timeout_s * NS
         while is_waiting() and self._world.now() < deadline_ns:
             await self._world.sleep(POLL_INTERVAL_S)
-
-    def _send(self, probe: Invocation) -> bool:
-        """Sends an operation, or returns False if none of its workload's processes is free."""
-        free = self._interpreter.free_processes(self._mix.threads_of(probe))
-        if not free:
-            return False
-        # The processes take turns, because a node may show only the additions that were sent to it.
-        process = free[next(self._probes) % len(free)]
-        self._interpreter.interject(msgspec.structs.replace(probe, process=process))
-        return True
-
-    def _observe_polls(self) -> None:
-        if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
-            return
-        for node, sample in self._monitor.samples.items():
-            role, applied = (sample.status.role, sample.status.applied) if sample.status else (None, 0)
-            self.lag.observe_poll(node, sample.time, role, applied)
-
-    def _observe_addition(self, event: Event) -> None:
-        if event.f != "add" or event.type is EventType.INVOKE or event.key not in self.backlog.reads:
-            return
-        if event.type is EventType.OK:
-            self._latest_key = event.key
-        if type(event.value) is int and event.value >= FIRST_FRESH_ELEMENT:
-            self._is_answered = True

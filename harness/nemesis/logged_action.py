@@ -1,0 +1,66 @@
+"""Records the actions of the nemesis in the history."""
+
+from __future__ import annotations
+
+from typing import Any, Protocol
+
+from raftstorm.checkers.events import NEMESIS, EventType
+from raftstorm.checkers.fault_effects import Effects
+
+
+class EventSink(Protocol):
+    """The part of a recorder that the nemesis needs."""
+
+    def record(
+        self,
+        *,
+        process: int | str,
+        type: EventType,
+        f: str,
+        value: Any,
+        error: str | None = None,
+        fault: str | None = None,
+        evidence: Any = None,
+        effects: list[str] | None = None,
+    ) -> object: ...
+
+
+class LoggedAction:
+    """A nemesis action in the history. Creating it records the invocation, and each method records a completion.
+
+    `ok` means that the effect was verified. `fail` means that there was no target or no effect, and that everything was
+    undone. `info` means that the harness lost control of a node, so the fault counts as active until it is healed."""
+
+    def __init__(
+        self,
+        sink: EventSink,
+        f: str,
+        value: dict[str, Any],
+        *,
+        fault: str | None = None,
+        effects: Effects | None = None,
+    ) -> None:
+        self._sink, self._f, self._value, self._fault = sink, f, value, fault
+        self._effects = None if effects is None else sorted(map(str, effects))
+        self._record(EventType.INVOKE)
+
+    def ok(self, evidence: Any) -> None:
+        self._record(EventType.OK, evidence=evidence)
+
+    def fail(self, error: str, evidence: Any = None) -> None:
+        self._record(EventType.FAIL, error=error, evidence=evidence)
+
+    def info(self, error: str, evidence: Any = None) -> None:
+        self._record(EventType.INFO, error=error, evidence=evidence)
+
+    def _record(self, type: EventType, *, error: str | None = None, evidence: Any = None) -> None:
+        self._sink.record(
+            process=NEMESIS,
+            type=type,
+            f=self._f,
+            value=self._value,
+            fault=self._fault,
+            error=error,
+            evidence=evidence,
+            effects=self._effects,
+        )
