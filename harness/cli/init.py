@@ -226,7 +226,8 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     project = read_project(path, service_entries, client=client_service, overrides=overrides)
     topology = infer_topology(project, DeclaredPorts())
 
-    is_application = _needs_application_template(project, topology)
+    # An application whose clients call a data store directly gets the template of a database instead.
+    is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
     if is_application and not project.selected:  # the nodes were inferred, so write them down for the user to correct
         service_entries = [*_role_entries(topology), *service_entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
@@ -248,11 +249,6 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
             _create(name, text)
             echo(f"Wrote {name}.")
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
-
-
-def _needs_application_template(project: Project, topology: Topology) -> bool:
-    """An application whose clients call a data store directly gets the template of a database instead."""
-    return project.application is not None and not any(project.is_store(name) for name in topology.client_nodes)
 
 
 def _system_file(client: str | None, ports: str, *, is_service: bool, is_application: bool) -> str:

@@ -57,12 +57,10 @@ def clean(force: bool, images: bool, inventory: str | None) -> None:
         lines += [f"removed {what}" for what in sorted(cleaned.removed)]
         lines += [f"in use, left alone (--force removes it too): {what}" for what in sorted(cleaned.in_use)]
         errors += sorted(cleaned.errors)
-    for line in lines:
-        click.echo(line)
+    if lines or not errors:
+        click.echo("\n".join(lines) or "nothing was left behind")
     if errors:
         raise CannotRun(" ".join(errors))
-    if not lines:
-        click.echo("nothing was left behind")
 
 
 @click.command()
@@ -90,26 +88,20 @@ def doctor(experiment: str | None, as_json: bool, **flags: Any) -> None:
             raise BadInput(
                 "doctor --node-command cannot be combined with an experiment file or with options for real clusters."
             )
-        passed = _check_adapter(node_command, as_json=as_json)
-    elif experiment or options:
+        raise click.exceptions.Exit(0 if _check_adapter(node_command, as_json=as_json) else EXIT_UNAVAILABLE)
+    if experiment or options:
         from raftstorm.harness.cli.system_doctor import check_system
         from raftstorm.harness.run.config.loading import load_file, override
 
-        file_options = load_file(experiment) if experiment else {}
-        passed = check_system(override(file_options, options), as_json=as_json)
-    else:
-        passed = _check_machine(as_json=as_json)
-    raise click.exceptions.Exit(0 if passed else EXIT_UNAVAILABLE)
-
-
-def _check_machine(*, as_json: bool) -> bool:
+        passed = check_system(override(load_file(experiment) if experiment else {}, options), as_json=as_json)
+        raise click.exceptions.Exit(0 if passed else EXIT_UNAVAILABLE)
     rows = examine()
     if as_json:
         click.echo(msgspec.json.encode(rows))
     else:
         table = [["ok" if row.ok else "MISSING", row.item, row.found, "" if row.ok else row.hint] for row in rows]
         click.echo(tabulate(table, headers=["", "what", "found", "what to do"], maxcolwidths=[None, None, 50, 60]))
-    return can_run(rows)
+    raise click.exceptions.Exit(0 if can_run(rows) else EXIT_UNAVAILABLE)
 
 
 def _check_adapter(command: str, *, as_json: bool) -> bool:

@@ -97,38 +97,25 @@ def nightly(
     Exit codes: 0 passed, 1 unexpected failure, 2 inconclusive (a cell was not checked, or its expected failure or the
     canary was not found), 3 could not run, 130 interrupted before anything failed.
     """
-    selected_shard = parse_shard(shard)
+    this_shard = parse_shard(shard)
     require_positive(jobs=jobs)
     if jobs and workers:
         raise BadInput("--jobs cannot be combined with --workers, whose threads are the limit.")
     if merge is not None:
-        if any([resume, cells, budget, jobs, workers, seed is not None, selected_shard != Shard()]):
+        if any([resume, cells, budget, jobs, workers, seed is not None, this_shard != Shard()]):
             raise BadInput("--merge runs nothing, so it can only be combined with --results and --json.")
         _merge_and_exit(results, night, merge, as_json=as_json)
     if resume:
         _check_resume_options(seed, cells)
-    elif selected_shard.of > 1 and seed is None:
+    elif this_shard.of > 1 and seed is None:
         echo("warning: without a common --seed, the shards of this night cannot be merged", err=True)
     budget_s = _parse_budget(budget)
     cluster = connect_workers(workers)
     if resume:
-        store, config = _resume(results, night, selected_shard, cluster)
+        store, config = _resume(results, night, this_shard, cluster)
     else:
-        store, config = _start(
-            results, night, selected_shard, cells=cells, budget_s=budget_s, seed=seed, cluster=cluster
-        )
-    _run_and_exit(store, config, budget_s, cluster, jobs, as_json=as_json)
+        store, config = _start(results, night, this_shard, cells=cells, budget_s=budget_s, seed=seed, cluster=cluster)
 
-
-def _run_and_exit(
-    store: NightlyStore,
-    config: NightlyConfig,
-    budget_s: float | None,
-    cluster: DaskCluster | None,
-    jobs: int | None,
-    *,
-    as_json: bool,
-) -> NoReturn:
     settings = config.settings
     planned = plan_runs(config.cells, store.manifest.seed, store.manifest.shard, store.runs)
     try:

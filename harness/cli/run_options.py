@@ -36,31 +36,23 @@ class RunCommand(click.Command):
             )
 
     def format_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        if self._usual and not ctx.meta.get(HELP_ALL):
-            self._format_usual_options(ctx, formatter)
-        else:
-            self._format_all_options(ctx, formatter)
-
-    def _format_usual_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        rows_by_flag = {option.opts[0]: row for option, row in self._help_rows(ctx).items()}
-        with formatter.section("Options"):
-            formatter.write_dl([rows_by_flag[flag] for flag in self._usual])
-        formatter.write_paragraph()
-        formatter.write_text(f"`{ctx.command_path} {HELP_ALL}` lists all options.")
-
-    def _format_all_options(self, ctx: click.Context, formatter: click.HelpFormatter) -> None:
-        sections: dict[Heading, list[tuple[str, str]]] = {heading: [] for heading in Heading}
-        for option, row in self._help_rows(ctx).items():
-            default_heading = Heading.OUTPUT if _OUTPUT_FLAGS & set(option.opts) else Heading.COMMON
-            sections[getattr(option, "heading", default_heading)].append(row)
-        for heading, rows in sections.items():
-            if rows:
-                with formatter.section(heading.value):
-                    formatter.write_dl(rows)
-
-    def _help_rows(self, ctx: click.Context) -> dict[click.Option, tuple[str, str]]:
         options = (parameter for parameter in self.get_params(ctx) if isinstance(parameter, click.Option))
-        return {option: row for option in options if (row := option.get_help_record(ctx))}
+        records = {option: record for option in options if (record := option.get_help_record(ctx))}
+        if self._usual and not ctx.meta.get(HELP_ALL):
+            by_flag = {option.opts[0]: record for option, record in records.items()}
+            with formatter.section("Options"):
+                formatter.write_dl([by_flag[flag] for flag in self._usual])
+            formatter.write_paragraph()
+            formatter.write_text(f"`{ctx.command_path} {HELP_ALL}` lists all options.")
+            return
+        sections: dict[Heading, list[tuple[str, str]]] = {heading: [] for heading in Heading}
+        for option, record in records.items():
+            default_heading = Heading.OUTPUT if _OUTPUT_FLAGS & set(option.opts) else Heading.COMMON
+            sections[getattr(option, "heading", default_heading)].append(record)
+        for heading, listed in sections.items():
+            if listed:
+                with formatter.section(heading.value):
+                    formatter.write_dl(listed)
 
 
 def _show_complete_help(context: click.Context, parameter: click.Parameter, is_given: bool) -> None:
@@ -108,31 +100,22 @@ def given_options(flags: Mapping[str, Any]) -> dict[str, Any]:
 
 
 def _flag(option: Option, default: Any, hidden: bool) -> Callable[[Command], Command]:
-    has_negation = option.type is bool and option.default is None
-    flags = [f"--{option.name}/--no-{option.name}" if has_negation else f"--{option.name}"]
-    if option.key != option.name:
-        flags.append(f"--{option.key}")  # the flag of earlier releases
-    default_text = _default_text(option, default)
-    text = f"{option.help}  [default: {default_text}]" if default_text else option.help
-    help_settings: dict[str, Any] = {
-        "help": text,
-        "metavar": option.metavar,
-        "hidden": hidden,
-        "heading": option.heading,
-    }
-    return click.option(*flags, option.attribute, cls=_Flag, default=None, **help_settings, **_parser_settings(option))
-
-
-def _parser_settings(option: Option) -> dict[str, Any]:
+    flag, shown = f"--{option.name}", _default_text(option, default)
+    text = f"{option.help}  [default: {shown}]" if shown else option.help
+    settings: dict[str, Any] = {"help": text, "metavar": option.metavar, "hidden": hidden, "default": None}
     if option.type is bool:
-        return {"is_flag": True}
-    if option.metavar == DURATION:
-        return {"type": Duration()}
-    if option.verbatim:
-        return {"multiple": True, "callback": lambda context, parameter, given: list(given) or None}
-    if option.repeatable:
-        return {"multiple": True, "callback": split_names}
-    return {} if option.type is tuple else {"type": option.type}
+        flag += f"/--no-{option.name}" if option.default is None else ""
+        settings["is_flag"] = True
+    elif option.metavar == DURATION:
+        settings["type"] = Duration()
+    elif option.verbatim:
+        settings |= {"multiple": True, "callback": lambda context, parameter, given: list(given) or None}
+    elif option.repeatable:
+        settings |= {"multiple": True, "callback": split_names}
+    elif option.type is not tuple:
+        settings["type"] = option.type
+    earlier = [] if option.key == option.name else [f"--{option.key}"]  # the flag of earlier releases
+    return click.option(flag, *earlier, option.attribute, cls=_Flag, heading=option.heading, **settings)
 
 
 def _default_text(option: Option, default: Any) -> str:

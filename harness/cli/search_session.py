@@ -130,9 +130,6 @@ class Session(ABC):
             yield f"stopped early: {self.explorer.journal_error}"
         if self.interrupted:
             yield f"interrupted: {self.interrupted}"
-        yield from self._next_commands()
-
-    def _next_commands(self) -> Iterator[str]:
         flags = self._repeated_flags()
         if run := self._to_shrink():
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(run), *flags])}"

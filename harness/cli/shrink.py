@@ -111,7 +111,13 @@ def shrink_simulated(
         with show_progress("simulating", minutes * 60) as progress, local_executor(jobs) as executor:
             progress.echo(f"shrinking {source.path}")
             progress.refresh()
-            original = _repeat_failure(source, plan)
+            original = capture_failing_run(plan)
+            if original is None:
+                raise BadInput(f"{source.name} does not fail when repeated, so there is nothing to shrink.")
+            if not original.scenario.script.operations:
+                raise CannotRun(
+                    f"{source.name} fails before the first client operation, so there is nothing to remove."
+                )
             with candidate_runner(executor) as runner:
                 shrinker = Shrinker(runner, original.failures, progress, original.goal)
                 scenario = shrinker.reproduce(original)
@@ -127,15 +133,6 @@ def shrink_simulated(
         folder = create(results, name or _default_name(source, results))
         verdict = _store(scenario, source, folder)
     _report_simulated(source, folder, verdict, original=original, shrinker=shrinker, scenario=scenario, as_json=as_json)
-
-
-def _repeat_failure(source: RunFolder, plan: Plan) -> FailingRun:
-    run = capture_failing_run(plan)
-    if run is None:
-        raise BadInput(f"{source.name} does not fail when repeated, so there is nothing to shrink.")
-    if not run.scenario.script.operations:
-        raise CannotRun(f"{source.name} fails before the first client operation, so there is nothing to remove.")
-    return run
 
 
 def _exit_not_reproduced(source: RunFolder, why: str, caveat: str | None, as_json: bool) -> NoReturn:
@@ -217,10 +214,13 @@ def shrink_real(
     recording = read_recording(source, replay, failure)
     recorded_script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(recorded_script, round(recording.length_s, 1), recording.final_restart)
+    # Every trial is `template` with a number and a schedule of its own, so the options for random faults are dropped.
+    experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
+    options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
+    template = RealTrial(experiment, options, number=0, choices={}, script=Script())
     folder = create(results, name or _default_name(source, results))
-    if replay.experiment.inventory or replay.backend.has_fixed_addresses:  # there is room for one cluster
+    if experiment.inventory or replay.backend.has_fixed_addresses:  # there is room for one cluster
         jobs = 1
-
     with (
         show_progress("reproducing", minutes * 60) as progress,
         open_trials(store=None, progress=progress, executor=ProcessExecutor(jobs), jobs=jobs) as trials,
@@ -228,41 +228,26 @@ def shrink_real(
         progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure_title(failure)}")
         progress.status = trials.status
         target = Target([msgspec.structs.replace(failure, system="")])  # the failures of trials name no system
-        shrinker = RealShrinker(trials, _trial_template(replay), folder.path / TRIALS, recording, target, progress)
+        shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, target, progress)
         if shrunk := shrinker.shrink():
             progress.begin("storing")
-            verdict = _store_failing_trial(shrunk, shrinker, folder)
+            for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
+                path.replace(folder.path / path.name)
+            keep_as_test(folder, shrunk.example, shrunk.rate, shrinker.caveat)
+            verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     if shrunk is None:
-        _exit_not_shrunk(source, shrinker, folder, as_json)
+        if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
+            has_logs = any((folder.path / TRIALS).glob("*/nodes/*"))
+            if not has_logs:  # logs are kept, because they may say why the trials could not run
+                folder.discard()
+            raise CannotRun(shrinker.errors[-1])
+        folder.discard()
+        _exit_not_reproduced(source, f"was not shrunk: {shrinker.attempts}", shrinker.caveat, as_json)
     shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
     echo("\n".join(_real_summary(before, shrunk, shrinker, folder)), err=as_json)
     if as_json:
         echo_json(_real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict))
-
-
-def _trial_template(replay: Plan) -> RealTrial:
-    """Returns what all trials share. Each gets a schedule of its own, so the options for random faults are dropped."""
-    experiment = msgspec.structs.replace(replay.experiment, schedule=None, nemesis_interval=None)
-    options = {key: value for key, value in msgspec.to_builtins(experiment).items() if key != "schedule-shape"}
-    return RealTrial(experiment, options, number=0, choices={}, script=Script())
-
-
-def _store_failing_trial(shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> dict[str, Any]:
-    for path in shrunk.example.path.iterdir():
-        path.replace(folder.path / path.name)
-    keep_as_test(folder, shrunk.example, shrunk.rate, shrinker.caveat)
-    return check_run(folder)  # again, because the verdict and the report contain the run's path
-
-
-def _exit_not_shrunk(source: RunFolder, shrinker: RealShrinker, folder: RunFolder, as_json: bool) -> NoReturn:
-    if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
-        has_logs = any((folder.path / TRIALS).glob("*/nodes/*"))
-        if not has_logs:  # logs are kept, because they may say why the trials could not run
-            folder.discard()
-        raise CannotRun(shrinker.errors[-1])
-    folder.discard()
-    _exit_not_reproduced(source, f"was not shrunk: {shrinker.attempts}", shrinker.caveat, as_json)
 
 
 def _real_summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> Iterator[str]:

@@ -127,7 +127,12 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
 @asynccontextmanager
 async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Cluster]:
     plan = deployment.plan
-    _warn_of_missing_faults(plan, deployment.display)
+    for reason, kinds in skipped_faults(plan).items():
+        deployment.display.echo(f"without {' and '.join(kinds)} faults: {reason}")
+    is_interactive = plan.experiment.steered
+    may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
+    if plan.experiment.upgrade_to is not None and not may_upgrade:
+        deployment.display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
     first_start = FirstStart(system, plan.topology.client_nodes)
     probes = ClientProbes(system)
     probe = None if deployment.correction else probes.probe  # only the first start checks the guesses
@@ -135,35 +140,20 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     try:
         async with excusing_unsupported_calls(lambda: cluster.nodes if plan.faulty_disks else ()):
             with deployment.phase("cluster up"):
-                await _start(deployment, system, cluster, first_start, probes)
+                try:
+                    with closing(probes):
+                        await cluster.up()
+                    await _install_and_start(plan, system, cluster.nodes)
+                    await first_start.finish(cluster.nodes)
+                except Exception as error:
+                    if isinstance(error, StartFailed):
+                        error.images = cluster.images()
+                    if deployment.folder is not None and not isinstance(error, WrongGuess):
+                        await collect_logs(cluster, system, deployment.folder)
+                    raise
             yield cluster
     finally:
         await _tear_down(deployment, system, cluster, keep=plan.experiment.keep)
-
-
-def _warn_of_missing_faults(plan: Plan, display: Display) -> None:
-    for reason, kinds in skipped_faults(plan).items():
-        display.echo(f"without {' and '.join(kinds)} faults: {reason}")
-    is_interactive = plan.experiment.steered
-    may_upgrade = is_interactive or any_declares(plan.kinds.values(), Effect.CHANGES_VERSION)
-    if plan.experiment.upgrade_to is not None and not may_upgrade:
-        display.echo("warning: no fault of this run upgrades a node, so --upgrade-to has no effect")
-
-
-async def _start(
-    deployment: Deployment, system: System, cluster: Cluster, first_start: FirstStart, probes: ClientProbes
-) -> None:
-    try:
-        with closing(probes):
-            await cluster.up()
-        await _install_and_start(deployment.plan, system, cluster.nodes)
-        await first_start.finish(cluster.nodes)
-    except Exception as error:
-        if isinstance(error, StartFailed):
-            error.images = cluster.images()
-        if deployment.folder is not None and not isinstance(error, WrongGuess):
-            await collect_logs(cluster, system, deployment.folder)
-        raise
 
 
 async def _tear_down(deployment: Deployment, system: System, cluster: Cluster, *, keep: bool) -> None:

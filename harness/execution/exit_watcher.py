@@ -5,7 +5,7 @@
 1. Read each node's records of exits (`_Server`), so that none is missed, however soon a fault starts the server again.
    An exit is marked `expected` if it is by design, for example because the system declares its code.
 2. Report each *crash*: an exit that is neither expected nor explained by a fault (`_Faults`). A panic in the server's
-   log fails the run in any case, so it counts as a crash too (`_PanicDetector`), and the run ends early.
+   log fails the run in any case, so it counts as a crash too, and the run ends early.
 3. Offer the other servers that are down to the `Watchdog`.
 
     a server is down because                      who starts it
@@ -179,30 +179,6 @@ class _Faults:
         return [name for name in node.layout.dependencies if name in faulty_nodes]
 
 
-class _PanicDetector:
-    """Finds the exits that a fault would excuse, but after which the server's log has a new anomaly."""
-
-    def __init__(self, nodes: Sequence[Node], faults: _Faults, count_anomalies: CountFailures | None) -> None:
-        self._nodes = {node.name: node for node in nodes}
-        self._faults = faults
-        self._count_anomalies = count_anomalies
-        self._anomalies_by_node: Counter[str] = Counter()
-        self._checked_exits: list[ServerExit] = []
-
-    async def check_once(self, exited: ServerExit) -> bool:
-        """Returns True for a panic. Later calls for the same exit return False, without reading the log."""
-        is_orderly = exited.expected or exited.code in ORDERLY_CODES
-        if self._count_anomalies is None or exited in self._checked_exits or is_orderly:
-            return False
-        self._checked_exits.append(exited)
-        if any(Effect.IMPAIRS_DISK in period.effects for period in self._faults.covering(exited)):
-            return False  # the fault may yet record that refusing to start was right
-        before = self._anomalies_by_node[exited.node]
-        now = await self._count_anomalies(self._nodes[exited.node], list(self._faults.events))
-        self._anomalies_by_node[exited.node] = max(before, now)
-        return now > before
-
-
 class Watchdog:
     """Restarts the servers that have exited without crashing, by their restart policies, in place of Docker or systemd.
 
@@ -282,7 +258,9 @@ class ExitWatcher:
         """Raises if one of the harness's own helper processes has failed."""
         self._servers = [_Server(world, system, node, self._mark_if_expected) for node in nodes]
         self._faults = _Faults()
-        self._panics = _PanicDetector(nodes, self._faults, count_failures)
+        self._count_failures = count_failures
+        self._logged_failures: Counter[str] = Counter()
+        self._exits_with_log_read: list[ServerExit] = []
         self._watchdog = Watchdog(world, system, self.is_held, self._faults.has_left_down)
         self._starting = False
         # These three keep anything from being reported twice.
@@ -361,7 +339,7 @@ class ExitWatcher:
         for exited in self.exits:
             if exited in self._reported_crashes:
                 continue
-            if is_crash(exited, self._faults.downtimes) or await self._panics.check_once(exited):
+            if is_crash(exited, self._faults.downtimes) or await self._check_for_panic(exited):
                 self._reported_crashes.append(exited)
                 await on_crash(exited)
             elif self._faults.is_failed_restart(exited):
@@ -370,6 +348,20 @@ class ExitWatcher:
                 if node_and_fault not in self._reported_failed_restarts:
                     self._reported_failed_restarts.add(node_and_fault)
                     self.on_failed_restart(await self.describe(exited), exited)
+
+    async def _check_for_panic(self, exited: ServerExit) -> bool:
+        """Returns True if the node's log has gained an anomaly. Later calls for the same exit return False."""
+        is_orderly = exited.expected or exited.code in ORDERLY_CODES
+        if self._count_failures is None or exited in self._exits_with_log_read or is_orderly:
+            return False
+        self._exits_with_log_read.append(exited)
+        if any(Effect.IMPAIRS_DISK in period.effects for period in self._faults.covering(exited)):
+            return False  # the fault may yet record that refusing to start was right
+        node = next(server.node for server in self._servers if server.node.name == exited.node)
+        before = self._logged_failures[node.name]
+        now = await self._count_failures(node, list(self._faults.events))
+        self._logged_failures[node.name] = max(before, now)
+        return now > before
 
     async def describe(self, exited: ServerExit) -> str:
         """Describes an exit. Its error is quoted only the first time, since a server may repeat it at every start."""

@@ -258,7 +258,11 @@ class Runner:
             with capture_harness_log(self._folder), capture_client_log(self._folder.path):
                 await self._deploy_and_run()
         except BaseException as error:
-            self._save_fatal_error(error)
+            message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
+            self._run_file.save(trouble=mask(message, foreign=True) or type(error).__name__)
+            if isinstance(error, StartFailed | ServerEnded) and not self.recording:
+                failure = error if isinstance(error, StartFailed) else StartFailed(str(error))
+                self._run_file.save_start_failure(self._plan, failure)
             if notice := logs_notice(self._folder):
                 self._display.echo(notice)
                 error.add_note(notice)
@@ -272,16 +276,6 @@ class Runner:
         while True:
             self._display.refresh()
             await asyncio.sleep(REFRESH_S)
-
-    def _save_fatal_error(self, error: BaseException) -> None:
-        message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
-        self._run_file.save(trouble=mask(message, foreign=True) or type(error).__name__)
-        if self.recording:
-            return
-        if isinstance(error, StartFailed):
-            self._run_file.save_start_failure(self._plan, error)
-        elif isinstance(error, ServerEnded):
-            self._run_file.save_start_failure(self._plan, StartFailed(str(error)))
 
     async def _deploy_and_run(self) -> None:
         name = self._plan.cluster_name or self._folder.name

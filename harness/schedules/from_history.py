@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
-from typing import Any, NamedTuple
+from typing import Any
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.crash_points import was_strict
@@ -48,18 +48,28 @@ def script_from_history(
     user wrote, including roles. In other faults that `by_role` selects, `roles` replace the node names.
     `start_at_request` starts each fault at the time it was requested rather than applied, which suits real nodes,
     where applying it takes time again."""
+    begin_requests, end_requests = _request_times(history, "begin"), _request_times(history, "end")
     faults = []
-    for fault in _recorded_faults(history, begins_ns, ends_ns):
-        event = fault.event
-        if written_by_user := (requests or {}).get(fault.id):
+    for event in _begun(history):
+        assert event.fault is not None
+        request_ns = begin_requests.get(event.fault, event.time)
+        if event.time < begins_ns or request_ns >= ends_ns:
+            continue
+        fault_id = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
+        if written_by_user := (requests or {}).get(fault_id):
             exact = written_by_user
-        elif by_role(fault.id):
-            exact = _on_leader_of_role(_details(event, roles(fault.requested_ns)), event)
+        elif by_role(fault_id):
+            exact = _on_leader_of_role(_details(event, roles(request_ns)), event)
         else:
             exact = _details(event, node_roles={})
+        earliest_ns = max(request_ns, begins_ns)
+        # A fault that was still being applied when the main phase ended is part of the run too.
+        applied_ns = event.time if event.time < ends_ns else earliest_ns
         waits_for_trigger = not DELAYED_DETAILS.isdisjoint(exact)
-        at_ns = fault.requested_ns if start_at_request or waits_for_trigger else fault.applied_ns
-        at_s, until_s = max(0, at_ns - begins_ns) / NS, (fault.ended_ns - begins_ns) / NS
+        at_ns = earliest_ns if start_at_request or waits_for_trigger else applied_ns
+        healed_ns = min(end_requests.get(event.fault, ends_ns), ends_ns)
+        until_ns = max(healed_ns, applied_ns + 1)  # a fault must end after it begins
+        at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS
         strict = cuts_power(event.f, exact) and was_strict(event.value)
         faults.append(ScriptedFault(at_s, until_s, event.f, exact=exact, note=_note(event), strict=strict))
     return Script(
@@ -67,30 +77,6 @@ def script_from_history(
         tuple(_operations(history, begins_ns, ends_ns)) if operations else (),
         tuple(_timed_commands(history, begins_ns, ends_ns)),
     )
-
-
-class _RecordedFault(NamedTuple):
-    id: str
-    event: Event
-    requested_ns: int
-    applied_ns: int
-    ended_ns: int
-    """At least 1 ns after `applied_ns`, because a scripted fault must end after it begins."""
-
-
-def _recorded_faults(history: History, begins_ns: int, ends_ns: int) -> Iterator[_RecordedFault]:
-    """Yields the faults of the main phase, which lasted from `begins_ns` to `ends_ns`."""
-    begin_requests, end_requests = _request_times(history, "begin"), _request_times(history, "end")
-    for event in _begun(history):
-        assert event.fault is not None
-        requested_ns = begin_requests.get(event.fault, event.time)
-        if event.time < begins_ns or requested_ns >= ends_ns:
-            continue
-        # A fault that was still being applied when the main phase ended counts as applied at its request.
-        applied_ns = event.time if event.time < ends_ns else max(requested_ns, begins_ns)
-        ended_ns = min(end_requests.get(event.fault, ends_ns), ends_ns)
-        fault_id = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
-        yield _RecordedFault(fault_id, event, requested_ns, applied_ns, max(ended_ns, applied_ns + 1))
 
 
 def _begun(history: History) -> Iterator[Event]:

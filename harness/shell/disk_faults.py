@@ -422,19 +422,15 @@ class ShellDisks(CorruptibleDisks):
 
     async def _fail(self, node: Node, failure: DiskFailure) -> Details:
         await self._check_disk_used(node)
-        if failure is DiskFailure.READS:  # a running server may never read its files, but a starting one must
-            killed = await self._kill(node)
-            probe = await self._inject_and_probe(node, failure)
-            return {**killed, "probe": probe, **await self._try_start(node)}
-        return {"pid": await node_pid(self._system, node), "probe": await self._inject_and_probe(node, failure)}
-
-    async def _inject_and_probe(self, node: Node, failure: DiskFailure) -> Details:
+        restarts = failure is DiskFailure.READS  # a running server may never read its files, but a starting one must
+        process = await self._kill(node) if restarts else {"pid": await node_pid(self._system, node)}
         _, probe = await request_disk(node, {"do": "set", **_SETTINGS[failure]}, PROBE)
         self._failed.add(node.name)
         step, error = _EXPECTED_ERRORS[failure]
         if probe[step] != error:
             raise FaultError(f"{node.name}: the probe's {step} returned {probe[step]} instead of {error}")
-        return probe
+        started = await self._try_start(node) if restarts else {}
+        return {**process, "probe": probe, **started}
 
     async def _synced_files(self, node: Node) -> Sequence[SyncedFile]:
         [response] = await request_disk(node, {"do": "files"})

@@ -76,7 +76,10 @@ class ShellProcesses(NodeCapability):
         pid = await running_pid(self._system, node)
         name, grace_s = self._stop_settings(node)
         start_ns = self._world.now()
-        await _send_stop_signal(node, pid, name)
+        short_name = name.upper().removeprefix("SIG")
+        is_ignored = node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name)
+        if not is_ignored:  # under Compose the process would be PID 1, for which the kernel drops unhandled signals
+            await run(node, f"kill -{shlex.quote(short_name)} {pid}")
         sent_ns = self._world.now()
         timing = took_effect(self._world, start_ns)
         has_exited = await self._exits_by(node, pid, sent_ns + grace_s * 1e9)
@@ -160,13 +163,6 @@ class ShellProcesses(NodeCapability):
         if await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S) is None:
             raise FaultError(f"{node.name}: process {pid} does not respond")
         return {"pid": pid, "state": state}
-
-
-async def _send_stop_signal(node: Node, pid: int, name: str) -> None:
-    short_name = name.upper().removeprefix("SIG")
-    if node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name):
-        return  # under Compose this process would be PID 1, and the kernel would drop the signal
-    await run(node, f"kill -{shlex.quote(short_name)} {pid}")
 
 
 async def _kill_process(node: Node, pid: int) -> None:

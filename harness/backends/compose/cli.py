@@ -75,7 +75,12 @@ def resolve(
     _register_secrets(config, all_variables, [file, *override_files])
     services = config.get("services") or {}
     _attach_base_builds(services)
-    config["services"] = {name: service for name, service in services.items() if _is_enabled(service, all_variables)}
+    active_profiles = set(all_variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
+    config["services"] = {  # Compose 1 prints the services of all profiles
+        name: service
+        for name, service in services.items()
+        if not service.get("profiles") or active_profiles & {"*", *service["profiles"]}
+    }
     return config, sorted(set(_UNSET_VARIABLE.findall(stderr)))
 
 
@@ -195,12 +200,6 @@ def _replace(value: Any, old: str, new: str) -> Any:
     if isinstance(value, list):
         return [_replace(item, old, new) for item in value]
     return value.replace(old, new) if isinstance(value, str) else value
-
-
-def _is_enabled(service: Mapping[str, Any], variables: Mapping[str, str]) -> bool:
-    """Returns False for a service of an inactive profile, which Compose 1 prints too."""
-    active_profiles = set(variables.get("COMPOSE_PROFILES", "").replace(" ", "").split(","))
-    return not service.get("profiles") or bool(active_profiles & {"*", *service["profiles"]})
 
 
 def _attach_base_builds(services: Mapping[str, Any]) -> None:

@@ -2,7 +2,8 @@
 
 Each node is two containers. The *holder* runs raftstorm's node image, owns the network and process namespaces, and
 executes the faults. The service's own container joins those namespaces, so its image needs no tools. A *supporting*
-service gets no faults, and is an ordinary container.
+service gets no faults, and owns its network namespace. There are two exceptions: one with `network_of` joins that of
+another service, and one whose outbound connections are blocked joins that of a holder, which has the firewall rules.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ from raftstorm.harness.backends.compose.server_process import ContainerServer
 from raftstorm.harness.backends.compose.sidecars import ProcessesWithSidecars
 from raftstorm.harness.backends.compose.startup import READY_TIMEOUT_S, Startup
 from raftstorm.harness.backends.compose.topology import infer_topology, possible_jobs
-from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, MARK_SEEDED, SYNC_DISK, Volumes
+from raftstorm.harness.backends.compose.volumes import COPY_TO_DISK, SYNC_AND_MARK_SEEDED, SYNC_DISK, Volumes
 from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, image_record
 from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
@@ -108,7 +109,6 @@ class ComposeCluster(DockerCluster):
         self._firewalled = outbound.services_to_block(project, block_all=block_outbound)
         """The services that may not connect to anything outside the stack."""
         self._firewall_holders: dict[str, ServiceContainer] = {}
-        """The holders that enforce this. A supporting service gets a holder for that purpose alone."""
         self._client_containers: list[ServiceContainer] = []
         self._recreating = {name: asyncio.Lock() for name in project.services}
         self._failed_logs: dict[str, bytes] | None = None
@@ -192,10 +192,11 @@ class ComposeCluster(DockerCluster):
         await self._prepare_launcher()
         await self._create_containers()
         client = ComposeClientService(self.client.api, self._create_client) if self._project.client else None
-        nodes = {node.name: replace(node, server=self._server(node), client_service=client) for node in self.nodes}
+        # `self.nodes`, the getter of `_nodes`, describes only the holders until the last line adds their servers.
+        with_servers = [replace(node, server=self._server(node), client_service=client) for node in self.nodes]
         try:
             async with excusing_unsupported_calls(lambda: self.nodes if self._faulty_disks else ()):
-                await self._start_services(nodes)
+                await self._start_services({node.name: node for node in with_servers})
         except Exception:
             self._failed_logs = await self.container_logs()
             raise
@@ -203,7 +204,7 @@ class ComposeCluster(DockerCluster):
             inspected = await in_thread(wait_published, self.client, self._network_container(name))
             self._add_routes(inspected, self._aliases(name))
         self._routes.update(dict(self._host_port_routes()))
-        self._nodes = tuple(await gather_all([self._with_listening_ports(node) for node in nodes.values()]))
+        self._nodes = tuple(await gather_all([self._with_listening_ports(node) for node in with_servers]))
 
     async def _block_outbound(self, name: str) -> None:
         """Blocks a service's outbound connections. A supporting service first gets a holder for the rules."""
@@ -227,7 +228,7 @@ class ComposeCluster(DockerCluster):
         holder_image = await in_thread(lambda: self.client.images.get(self._image).attrs)
         service_images = {name: self._images[name] for name in self._project.nodes}
         if reason := server_process.why_unsupported(service_images, holder_image):
-            self._nodes = await self._clocks.unavailable(reason).install(self._nodes)
+            self._nodes = await self._clocks.unavailable(reason).install(self.nodes)
         else:
             await gather_all(
                 [run_checked(node, "prepare clock skew", server_process.COPY_PLACEHOLDER) for node in self.nodes]
@@ -267,7 +268,7 @@ class ComposeCluster(DockerCluster):
         await container.call("copy files to", partial(self._volumes.copy_files, self.client, name, container.name))
         for node in self.nodes:
             if self._faulty_disks and node.name == name:
-                await run_checked(node, "sync the faulty disk", MARK_SEEDED)
+                await run_checked(node, "sync the faulty disk", SYNC_AND_MARK_SEEDED)
 
     def _service_spec(self, name: str) -> ContainerSpec:
         """Assembles the entrypoint, environment, mounts and namespaces of a service's container."""

@@ -17,7 +17,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -46,7 +46,6 @@ LONG_TIMEOUT_S: Final = 20.0
 class _Observations:
     """What was guessed about the nodes, and what has been seen so far. Nodes are given by name."""
 
-    groups: list[list[str]]
     guessed_ports: Mapping[str, int]
     """Only the nodes that are believed to serve clients have one."""
     candidate_ports: Mapping[str, Sequence[int]]
@@ -80,11 +79,6 @@ class _Observations:
             return False  # these are followers, and the leader is in another group
         return any(name not in self.exit_codes for name in group)
 
-    def finished_jobs(self) -> Iterator[str]:
-        for group in self.groups:
-            if all(self.exit_codes.get(name) == 0 for name in group):
-                yield from group
-
 
 @dataclass
 class Observer:
@@ -109,7 +103,7 @@ class Observer:
             groups.setdefault((node.role, stem(node.name)), []).append(node.name)
         self._groups = list(groups.values())
         no_sockets = dict.fromkeys(self.nodes, Sockets())
-        self._observed = _Observations(self._groups, self._guessed_ports, self.candidates, no_sockets)
+        self._observed = _Observations(self._guessed_ports, self.candidates, no_sockets)
 
     async def check(self, startup: Startup) -> None:
         """Raises WrongGuess if the stack must start again."""
@@ -218,7 +212,8 @@ class Observer:
     # Step 2: compare.
 
     async def _compare_with_guess(self) -> None:
-        jobs = dict.fromkeys(self._observed.finished_jobs(), "a job, which exited with code 0")
+        finished = [group for group in self._groups if all(self._observed.exit_codes.get(name) == 0 for name in group)]
+        jobs = {name: "a job, which exited with code 0" for group in finished for name in group}
         guess_without_jobs = {name: port for name, port in self._guessed_ports.items() if name not in jobs}
         if not self._observed.working_ports():  # then only the exits of jobs prove anything
             if jobs:
@@ -302,15 +297,14 @@ class Observer:
                 changes.append(f"the client does not work on {name}:{self._guessed_ports[name]}")
         changes += [f"{name} gets faults: nodes connect to it" for name in missed_nodes]
 
-        selectors = [str(self._selector(name, ports, outsiders)) for name in remaining_nodes]
+        inferred_ports = {node.name: node.client_ports[0] for node in self.topology if node.client_ports}
+        selectors = []
+        for name in remaining_nodes:
+            port = None if inferred_ports.get(name) == ports.get(name) else ports.get(name)  # stated only if necessary
+            role = self._explicit_role(name, ports, outsiders)
+            selectors.append(str(Selector(name, role, clients=name in ports, port=port)))
         exclusions = [f"-{name}" for name in self.project.excluded]
         return WrongGuess(changes, [*selectors, *missed_nodes, *exclusions], outsiders)
-
-    def _selector(self, name: str, ports: Mapping[str, int], outsiders: Mapping[str, str]) -> Selector:
-        """Returns a node's entry for `--services`. It omits a port that would be inferred correctly again."""
-        inferred_ports = {node.name: node.client_ports[0] for node in self.topology if node.client_ports}
-        port = None if inferred_ports.get(name) == ports.get(name) else ports.get(name)
-        return Selector(name, self._explicit_role(name, ports, outsiders), clients=name in ports, port=port)
 
     def _explicit_role(self, name: str, ports: Mapping[str, int], outsiders: Mapping[str, str]) -> str | None:
         """Returns a node's role for `--services`, or None if it would be inferred correctly again."""

@@ -84,41 +84,25 @@ class _Mention(NamedTuple):
 
 
 def find_ports(project: Project, name: str) -> Ports:
-    service = project.services[name]
-    default = identify(service).port
+    service, default = project.services[name], identify(project.services[name]).port
     own_mentions = list(_mentions(service, service))
+    all_mentions = [each for other in project.services.values() for each in _mentions(other, service)]
+    named_internal = {each.port for each in own_mentions if _INTERNAL_SETTING.search(each.label)}
+    named_otherwise = {each.port for each in own_mentions if not _INTERNAL_SETTING.search(each.label)}
+    preferred = {each.port for each in own_mentions if _CLIENT_SETTING.search(each.label)} - named_internal
+    # One port may serve both peers and clients, as in `--listen-addr=:26257 --join=db1:26257`.
+    # If only internal settings name any port, the software's default client port still counts as one for clients.
+    also_for_clients = named_otherwise or (named_internal & {default})
     peers = [other for other, role in project.roles.items() if other != name and role == project.roles.get(name)]
-
-    def mentioned_by(sources: list[str]) -> list[int]:
-        return [mention.port for source in sources for mention in _mentions(project.services[source], service)]
-
     return Ports(
         listed=tuple(dict.fromkeys(port for member in project.network_group(name) for port in member.ports)),
-        configured=tuple(dict.fromkeys(mentioned_by([name, *project.services]))),
+        configured=tuple(dict.fromkeys(each.port for each in (*own_mentions, *all_mentions))),
         default=default,
-        preferred=_preferred_ports(own_mentions),
-        internal=_internal_ports(own_mentions, default),
-        dialed=frozenset(mentioned_by(peers)),
+        preferred=frozenset(preferred),
+        internal=frozenset((named_internal - also_for_clients) | (NOT_FOR_CLIENTS - preferred)),
+        dialed=frozenset(each.port for peer in peers for each in _mentions(project.services[peer], service)),
         exposed=exposed_ports(service),
     )
-
-
-def _labelled(mentions: list[_Mention], label: re.Pattern[str]) -> frozenset[int]:
-    return frozenset(mention.port for mention in mentions if label.search(mention.label))
-
-
-def _preferred_ports(mentions: list[_Mention]) -> frozenset[int]:
-    return _labelled(mentions, _CLIENT_SETTING) - _labelled(mentions, _INTERNAL_SETTING)
-
-
-def _internal_ports(mentions: list[_Mention], default: int | None) -> frozenset[int]:
-    # One port may serve both peers and clients, as in `--listen-addr=:26257 --join=db1:26257`.
-    for_clients = {mention.port for mention in mentions if not _INTERNAL_SETTING.search(mention.label)}
-    if default and not for_clients:
-        for_clients = {default}
-    internal_by_setting = _labelled(mentions, _INTERNAL_SETTING) - for_clients
-    internal_by_convention = NOT_FOR_CLIENTS - _preferred_ports(mentions)
-    return internal_by_setting | internal_by_convention
 
 
 def _mentions(source: Service, target: Service) -> Iterator[_Mention]:

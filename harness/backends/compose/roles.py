@@ -1,7 +1,12 @@
 """Groups the services of a compose file into roles, and finds the *outsiders*, which get no faults.
 
 A role is a set of replicas, such as zk1, zk2 and zk3. An outsider is a job, a tool or a service that nothing refers to.
-The rules here are for the file of a cluster; application.py replaces some of them for an application.
+
+1. `group_services` forms the roles from the pairs of services that `are_alike`.
+2. `find_outsiders` guesses the outsiders from those roles, and `settle_outsiders` makes the final list.
+3. At start-up, `find_jobs` and `may_be_job` say which outsiders are expected to exit.
+
+For the file of an application, application.py replaces `are_alike` and `find_outsiders`.
 """
 
 from __future__ import annotations
@@ -60,32 +65,24 @@ def group_services(
     services: Mapping[str, Service], is_pair: Callable[[Service, Service], bool] | None = None
 ) -> dict[str, list[str]]:
     """Returns the services' names by role. `is_pair` says whether two are replicas; `are_alike` by default."""
+    is_pair = is_pair or are_alike
+    jobs = find_jobs(services)
+    groups: list[list[Service]] = []
+    for service in services.values():
+        # Merge the service with all groups in which it has a replica. Jobs stay apart from other services.
+        comparable = [group for group in groups if (group[0].name in jobs) == (service.name in jobs)]
+        matches = [group for group in comparable if any(is_pair(service, member) for member in group)]
+        groups = [group for group in groups if group not in matches]
+        groups.append([*chain.from_iterable(matches), service])
+
     roles: dict[str, list[str]] = {}
-    for group in _replica_groups(services, is_pair or are_alike):
+    for group in groups:
         members = [name for name, service in services.items() if service in group]
         possible_names = (*_role_names(group), *members, f"{members[0]}-{len(roles)}")
         taken_names = roles.keys() | (services.keys() - members)
         role = next(name for name in possible_names if name and name not in taken_names)
         roles[role] = members
     return roles
-
-
-def _replica_groups(
-    services: Mapping[str, Service], is_pair: Callable[[Service, Service], bool]
-) -> list[list[Service]]:
-    """Returns the connected components of `is_pair`. Jobs stay apart from other services."""
-    jobs = find_jobs(services)
-
-    def belongs_to(service: Service, group: list[Service]) -> bool:
-        is_same_kind = (service.name in jobs) == (group[0].name in jobs)
-        return is_same_kind and any(is_pair(service, member) for member in group)
-
-    groups: list[list[Service]] = []
-    for service in services.values():
-        matches = [group for group in groups if belongs_to(service, group)]
-        groups = [group for group in groups if group not in matches]
-        groups.append([*chain.from_iterable(matches), service])
-    return groups
 
 
 def _role_names(group: list[Service]) -> list[str]:
@@ -99,7 +96,8 @@ def _role_names(group: list[Service]) -> list[str]:
 
 def are_alike(one: Service, other: Service) -> bool:
     """Returns True if two services of a cluster are replicas. The first rule that applies decides."""
-    if _configured_role(one) != _configured_role(other):
+    # Words such as "primary" only say which node leads at first, so they do not make a role.
+    if set(configured_roles(one)) - _REPLICA_WORDS != set(configured_roles(other)) - _REPLICA_WORDS:
         return False
     if bool(one.network_of) != bool(other.network_of):
         return False
@@ -109,23 +107,15 @@ def are_alike(one: Service, other: Service) -> bool:
         # The tier of db1 or db2 may be wrong if it starts through a script or image of its own.
         tiers_are_reliable = _runs_known_program(one) and _runs_known_program(other)
         return same_stem and not tiers_are_reliable
-    if same_stem or _are_configured_as_peers(one, other):
+    if same_stem:
+        return True
+    list_each_other = _peer_settings(one, other) & _peer_settings(other, one)  # in one setting, such as --join
+    if list_each_other and program(one)[1:] == program(other)[1:]:
         return True
     same_image = repository(one) == repository(other)
     if has_same_name(one.name, other.name):  # such as db-primary and db-replica
         return same_image or software.port == other_software.port
     return same_image and software == other_software and program(one) == program(other)
-
-
-def _configured_role(service: Service) -> set[str]:
-    """Returns words such as "broker", but none such as "primary", which only says which node leads at first."""
-    return set(configured_roles(service)) - _REPLICA_WORDS
-
-
-def _are_configured_as_peers(one: Service, other: Service) -> bool:
-    """Returns True if both run the same subcommands, and list each other in the same setting, such as --join."""
-    common_settings = _peer_settings(one, other) & _peer_settings(other, one)
-    return bool(common_settings) and program(one)[1:] == program(other)[1:]
 
 
 def _peer_settings(source: Service, target: Service) -> set[str]:

@@ -231,52 +231,35 @@ def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
             _, _, published = host_side.rpartition(":")
         if (protocol or "tcp") == "tcp":
             host_port = int(str(published)) if str(published).isdecimal() else None
-            for port in _port_range(target):
+            first, _, last = str(target).partition("-")  # a port, or a range such as 7000-7005
+            last = last or first
+            if not all(end.isdecimal() and 0 < int(end) < 65536 for end in (first, last)):
+                raise BadInput(f"{target!r} in 'ports' or 'expose' is not a valid port")
+            for port in range(int(first), int(last) + 1):
                 yield host_port, port
-
-
-def _port_range(value: int | str) -> range:
-    """Parses a port, or a range such as "7000-7005"."""
-    first, _, last = str(value).partition("-")
-    last = last or first
-    if not all(end.isdecimal() and 0 < int(end) < 65536 for end in (first, last)):
-        raise BadInput(f"{value!r} in 'ports' or 'expose' is not a valid port")
-    return range(int(first), int(last) + 1)
 
 
 def _volumes(config: Config) -> Iterator[Volume]:
     for entry in config.get("volumes", ()):
-        if isinstance(entry, str):
-            volume = _parse_short_volume(entry)
+        if isinstance(entry, str):  # [SOURCE:]TARGET[:OPTIONS]
+            source, target, *modes = entry.split(":") if ":" in entry else ("", entry)
+            options = ",".join(modes).split(",")
+            kind: Literal["volume", "bind"] = "bind" if source.startswith("/") else "volume"
+            read_only, relabel, no_copy = "ro" in options, "z" in options or "Z" in options, "nocopy" in options
+        elif entry["type"] in ("bind", "volume"):
+            _check_keys(entry.get("volume"), ("nocopy",), "volumes.volume.")
+            kind, source, target = entry["type"], entry.get("source", ""), entry["target"]
+            read_only = bool(entry.get("read_only"))
+            relabel = (entry.get("bind") or {}).get("selinux") in ("z", "Z")
+            no_copy = bool((entry.get("volume") or {}).get("nocopy"))
         elif entry["type"] == "tmpfs":  # it is a host option
             continue
         else:
-            volume = _parse_long_volume(entry)
-        if volume.kind == "bind":
-            _check_no_socket("volumes", volume.source, is_copied=volume.copied)
-            volume = replace(volume, source=os.path.realpath(volume.source))
-        yield replace(volume, target=os.path.normpath(volume.target))
-
-
-def _parse_short_volume(entry: str) -> Volume:
-    """Parses [SOURCE:]TARGET[:OPTIONS]."""
-    if ":" not in entry:
-        return Volume("volume", source="", target=entry)
-    source, target, *modes = entry.split(":")
-    options = ",".join(modes).split(",")
-    kind: Literal["volume", "bind"] = "bind" if source.startswith("/") else "volume"
-    relabel = "z" in options or "Z" in options
-    return Volume(kind, source, target, read_only="ro" in options, relabel=relabel, no_copy="nocopy" in options)
-
-
-def _parse_long_volume(entry: Config) -> Volume:
-    if entry["type"] not in ("bind", "volume"):
-        raise BadInput(f"'volumes' of type {entry['type']} are not supported")
-    _check_keys(entry.get("volume"), ("nocopy",), "volumes.volume.")
-    read_only = bool(entry.get("read_only"))
-    relabel = (entry.get("bind") or {}).get("selinux") in ("z", "Z")
-    no_copy = bool((entry.get("volume") or {}).get("nocopy"))
-    return Volume(entry["type"], entry.get("source", ""), entry["target"], read_only, relabel, no_copy)
+            raise BadInput(f"'volumes' of type {entry['type']} are not supported")
+        if kind == "bind":
+            _check_no_socket("volumes", source, is_copied=relabel or not read_only)
+            source = os.path.realpath(source)
+        yield Volume(kind, source, os.path.normpath(target), read_only, relabel, no_copy)
 
 
 def _check_no_socket(key: str, source: str, *, is_copied: bool = False) -> None:

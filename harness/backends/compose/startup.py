@@ -128,41 +128,30 @@ class Startup:
 
     async def _wait_ready(self, name: str) -> None:
         """Waits until a service is ready, or has finished if it may be a job. Raises StartFailed."""
-        began = time.monotonic()
+        container, began = self._containers[name], time.monotonic()
+        timeout_s = max(self._timeout_s, container.health_deadline_s if container.has_health_check else 0)
+        restarts_left = MAX_RESTARTS if name in self._nodes and container.service.restart_policy.on_failure else 0
         may_be_job = name not in self._nodes or name in self._doubtful
-        restarts = 0
         while True:
-            exit_code = await self._containers[name].exit_code()
-            elapsed_s = time.monotonic() - began
-            if exit_code == 0 and may_be_job:
+            code, elapsed_s = await container.exit_code(), time.monotonic() - began
+            if code is None:
+                problem = await self._why_not_ready(name)
+                if problem is None:
+                    return
+                # While an `on_start` hook is still retrying, wait longer: its own timeout gives a better error message.
+                awaits_hook = not all(hook.done() for hook in self._hooks)
+                if elapsed_s > (2 * timeout_s if awaits_hook else timeout_s):
+                    raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
+            elif code == 0 and may_be_job:
                 return
-            if exit_code is not None:
-                await self._restart_or_fail(name, exit_code, restarts)
-                restarts += 1
-            elif problem := await self._why_not_ready(name):
-                await self._fail_if_overdue(name, problem, elapsed_s)
+            elif restarts_left:
+                await asyncio.sleep(MAX_RESTARTS - restarts_left)  # each restart waits a second longer
+                restarts_left -= 1
+                await self._start(name)
             else:
-                return
+                advice = "; if it is a job, remove it from --services" if code == 0 and len(self._nodes) > 1 else ""
+                raise await self._error(name, f"exited with code {code}{advice}")
             await asyncio.sleep(min(_MAX_POLL_INTERVAL_S, POLL_INTERVAL_S + elapsed_s / 10))
-
-    async def _restart_or_fail(self, name: str, exit_code: int, restarts: int) -> None:
-        is_restartable = name in self._nodes and self._containers[name].service.restart_policy.on_failure
-        if is_restartable and restarts < MAX_RESTARTS:
-            await asyncio.sleep(restarts)  # each restart waits a second longer
-            await self._start(name)
-        elif exit_code == 0 and len(self._nodes) > 1:
-            raise await self._error(name, "exited with code 0; if it is a job, remove it from --services")
-        else:
-            raise await self._error(name, f"exited with code {exit_code}")
-
-    async def _fail_if_overdue(self, name: str, problem: str, elapsed_s: float) -> None:
-        timeout_s = self._timeout_s
-        if self._containers[name].has_health_check:
-            timeout_s = max(timeout_s, self._containers[name].health_deadline_s)
-        # While an `on_start` hook is still retrying, wait longer: its own timeout gives a better error message.
-        limit_s = timeout_s if all(hook.done() for hook in self._hooks) else 2 * timeout_s
-        if elapsed_s > limit_s:
-            raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
 
     async def _why_not_ready(self, name: str) -> str | None:
         """Returns why a running service is not ready yet, or None if it is."""

@@ -42,7 +42,7 @@ SYNC_DISK: Final = (
 )
 """The holder's command that makes all content durable. It fails if `sync` prints an error, except about a file that a
 running server has removed in the meantime."""
-MARK_SEEDED: Final = f"{SYNC_DISK} && touch {IMAGE.state}/{SEEDED_MARKER}"
+SYNC_AND_MARK_SEEDED: Final = f"{SYNC_DISK} && touch {IMAGE.state}/{SEEDED_MARKER}"
 
 
 @dataclass(frozen=True)
@@ -119,7 +119,10 @@ class Volumes:
             name: project.volumes(name, data_directory, image_volumes(images[name])) for name in project.services
         }
         self._all_binds = self._binds_of(project.services)
-        self._bind_tree = _BindTree(self._all_binds, self._data_sources(faulty_disks))
+        data_binds = [bind for bind in self._all_binds if bind.target == self._data_directory]
+        if faulty_disks:
+            data_binds += filter(project.holds_node_data, self._binds_of(project.nodes))
+        self._bind_tree = _BindTree(self._all_binds, data_sources={bind.source for bind in data_binds})
         self._disk_paths: dict[str, str] = {}
         """By `_storage_key`, where `move_to_disk` has put a volume."""
         self._engine_paths: dict[str, str] = {}
@@ -133,13 +136,6 @@ class Volumes:
 
     def _binds_of(self, names: Iterable[str]) -> list[Volume]:
         return [volume for name in names for volume in self._by_service[name] if volume.kind == "bind"]
-
-    def _data_sources(self, faulty_disks: bool) -> set[str]:
-        """Returns the host paths that are mounted as data directories."""
-        binds = [bind for bind in self._all_binds if bind.target == self._data_directory]
-        if faulty_disks:
-            binds += filter(self._project.holds_node_data, self._binds_of(self._project.nodes))
-        return {bind.source for bind in binds}
 
     # Step 1: choose the storage.
 

@@ -67,16 +67,13 @@ def affordable_jobs(use: CpuUse, running: float, cap: int | None = None, *, sear
     if searching:
         # This ignores the load average, because that also counts the servers that wait for a slow disk.
         spare_cpus = SEARCH_UTILIZATION * use.available - use.busy
-        if spare_cpus > 0:
-            tolerated_shortage = (1 - SUFFICIENT_SHARE) * cpus_per_run
-            spare_cpus += tolerated_shortage
+        if spare_cpus > 0:  # so that `floor` below rounds up from SUFFICIENT_SHARE
+            spare_cpus += (1 - SUFFICIENT_SHARE) * cpus_per_run
     else:
         spare_cpus = MAX_UTILIZATION * use.available - max(use.busy, use.load)
     max_growth = 4 if searching else 2
     jobs = floor(min(running + spare_cpus / cpus_per_run, max_growth * running))
-    if cap:
-        jobs = min(jobs, cap)
-    return max(1, jobs)
+    return max(1, min(jobs, cap) if cap else jobs)
 
 
 class RunThroughput(NamedTuple):
@@ -91,24 +88,18 @@ def productive_jobs(affordable: int, runs: Iterable[RunThroughput]) -> int:
     """Returns `affordable`, unless fewer clusters have completed clearly more episodes per minute.
 
     That happens when the servers starve of something other than CPU time, such as a shared disk."""
-    rates = _episode_rates(run for run in runs if run.clusters <= affordable)
-    if not rates:
-        return affordable
-    fastest_count = max(rates, key=lambda clusters: rates[clusters])
-    largest_count = max(rates)
-    return fastest_count if rates[fastest_count] > CLEARLY_MORE * rates[largest_count] else affordable
-
-
-def _episode_rates(runs: Iterable[RunThroughput]) -> dict[int, float]:
-    """Returns the whole machine's episodes per second, for each number of clusters that was measured long enough."""
     episodes: Counter[int] = Counter()
     seconds: defaultdict[int, float] = defaultdict(float)
     for run in runs:
-        episodes[run.clusters] += run.clusters * run.episodes  # a run counts only the episodes of its own cluster
+        episodes[run.clusters] += run.episodes
         seconds[run.clusters] += run.seconds
-    return {
-        clusters: episodes[clusters] / total_s for clusters, total_s in seconds.items() if total_s >= MIN_MEASURED_S
-    }
+    measured = [clusters for clusters in seconds if clusters <= affordable and seconds[clusters] >= MIN_MEASURED_S]
+    if not measured:
+        return affordable
+    # Each run counts only its own episodes, so the machine's rate is that of one run times the number of clusters.
+    rates = {clusters: clusters * episodes[clusters] / seconds[clusters] for clusters in measured}
+    fastest, largest = max(rates, key=rates.__getitem__), max(measured)
+    return fastest if rates[fastest] > CLEARLY_MORE * rates[largest] else affordable
 
 
 def _busy_cpu_s() -> float | None:

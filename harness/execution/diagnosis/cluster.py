@@ -138,10 +138,7 @@ class _Diagnosis:
         target = self.nodes[serving if serving in client_nodes else client_nodes[0]]
         async for check in check_operations(self.world, self.system, target):
             yield check
-        async for check in self._check_faults():
-            yield check
 
-    async def _check_faults(self) -> AsyncIterator[Check]:
         may_inject_faults = bool(self.plan.kinds) and not self.health_problem
         if may_inject_faults and self.monitor.leader() is not None:
             capabilities = self.capabilities.without(self.plan.limitations)
@@ -261,8 +258,7 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
     Isolation is preferred to a kill, whose closed connections let some systems react before their timeout."""
     leader = view.leader
     followers = [name for name in view.members_only().replicas if name not in (leader, *view.leaders)]
-    can_isolate_or_kill = capabilities.network or capabilities.processes
-    if leader is None or not followers or not can_isolate_or_kill:
+    if leader is None or not followers or not (capabilities.network or capabilities.processes):
         return Check(FAILOVER, None, "not measured: it takes a leader, a follower, and partition or kill faults")
     if monitor.leadership.several_leaders:
         return Check(FAILOVER, None, "not measured: without groups, its successor could be any of the other leaders")
@@ -275,10 +271,13 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
         begun = await fault.begin(FAILOVER, capabilities)
         if not begun.effective:
             return Check(FAILOVER, None, f"not measured: {leader} could not be {action}: {begun.reason}")
-        if not await _wait_successor(world, monitor, view, followers, began_ns):
-            return Check(
-                FAILOVER, None, f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
-            )
+        deadline_ns = began_ns + FAILOVER_TIMEOUT_S * 1e9
+        while not _has_successor(monitor, view, followers):
+            if world.now() >= deadline_ns:
+                found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
+                return Check(FAILOVER, None, found)
+            monitor.poll_faster(1.0)
+            await world.sleep(FAST_INTERVAL_S)
         seconds = (world.now() - began_ns) / 1e9
     finally:
         await fault.end(FAILOVER, capabilities)
@@ -294,15 +293,6 @@ def recommend_pace(failover_s: float) -> tuple[int, int]:
     return interval_s, INTERVALS_PER_RUN * interval_s
 
 
-async def _wait_successor(
-    world: World, monitor: Monitor, view: ClusterView, followers: list[str], began_ns: int
-) -> bool:
-    """Returns True as soon as one of the followers leads, or False after the timeout."""
-    while True:
-        statuses = monitor.leadership.group_statuses().get(view.group, {}) if view.group else monitor.view()
-        if any(status and status.role == "leader" for status in map(statuses.get, followers)):
-            return True
-        if world.now() >= began_ns + FAILOVER_TIMEOUT_S * 1e9:
-            return False
-        monitor.poll_faster(1.0)
-        await world.sleep(FAST_INTERVAL_S)
+def _has_successor(monitor: Monitor, view: ClusterView, followers: list[str]) -> bool:
+    statuses = monitor.leadership.group_statuses().get(view.group, {}) if view.group else monitor.view()
+    return any(status and status.role == "leader" for status in map(statuses.get, followers))

@@ -151,10 +151,7 @@ def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) ->
     requested = parse_options({**source.run_json, "options": simulation.options})  # before the swarm's random choices
     options = _inherited_options(requested, overrides, Origin.of_run(source.folder))
     script = None if requested.schedule is None else _stored_schedule(source.folder, requested, source.metadata)
-    if source.was_interactive:
-        commands = _commands_with_final_stop(simulation, source.metadata)
-    else:
-        commands = _stop_if_ended_early(simulation, source.metadata)
+    commands = _commands(simulation, source)
     if "time-limit" in overrides:  # the user's limit replaces the recorded stop
         commands = tuple(command for command in commands if command.words != _STOP)
     return _Recording(requested, options | {"steered": source.was_interactive}, script, commands)
@@ -167,26 +164,22 @@ def _simulation_record(folder: RunFolder, run: Mapping[str, Any]) -> _Simulation
         raise BadInput(f"{folder.name} cannot be replayed: `simulation` in run.json is invalid ({error}).") from error
 
 
-def _commands_with_final_stop(simulation: _SimulationRecord, metadata: RunMetadata) -> tuple[RecordedCommand, ...]:
-    if any(command.words == _STOP for command in simulation.commands):
-        return simulation.commands
-    # The run was killed, or a violation ended it. Without a stop, a fixed node would run for a virtual day.
-    end_ns = simulation.killed_at_ns or round((metadata.run_seconds or 0) * NS)
-    return (*simulation.commands, _stop_at(end_ns + _RECOVERY_NS))
-
-
-def _stop_if_ended_early(simulation: _SimulationRecord, metadata: RunMetadata) -> tuple[RecordedCommand, ...]:
-    if simulation.killed_at_ns is not None:
-        return (_stop_at(simulation.killed_at_ns),)
-    main = metadata.phase("main")
-    if metadata.interrupted is None or main is None:
+def _commands(simulation: _SimulationRecord, source: _StoredRun) -> tuple[RecordedCommand, ...]:
+    """Returns the user's commands, and a stop if the run ended early without one."""
+    metadata = source.metadata
+    if source.was_interactive:
+        if any(command.words == _STOP for command in simulation.commands):
+            return simulation.commands
+        # The run was killed, or a violation ended it. Without a stop, a fixed node would run for a virtual day.
+        stop_ns = (simulation.killed_at_ns or round((metadata.run_seconds or 0) * NS)) + _RECOVERY_NS
+    elif simulation.killed_at_ns is not None:
+        stop_ns = simulation.killed_at_ns
+    elif metadata.interrupted is not None and (main := metadata.phase("main")) is not None:
+        earliest_s = metadata.interrupted.seconds - 0.0005  # it was rounded to milliseconds
+        stop_ns = main.begin + round(earliest_s * NS)
+    else:
         return ()
-    earliest_s = metadata.interrupted.seconds - 0.0005  # it was rounded to milliseconds
-    return (_stop_at(main.begin + round(earliest_s * NS)),)
-
-
-def _stop_at(at_ns: int) -> RecordedCommand:
-    return RecordedCommand(event=0, at_ns=at_ns, words=_STOP)
+    return (*simulation.commands, RecordedCommand(event=0, at_ns=stop_ns, words=_STOP))
 
 
 # Step 2b: the faults that a run had.
@@ -283,11 +276,7 @@ def _create_plan(
 ) -> tuple[Plan, str]:
     # Validation refuses --interactive with --runs, which a replay may combine. So --interactive is set afterwards.
     plan, notice = prepare_plan({**options, "steered": False})
-    if "schedule" in overrides:
-        schedule = overrides["schedule"]
-    elif plan.experiment.schedule:
-        schedule = SCHEDULE  # the copy in the new run's directory, instead of the temporary file
-    else:
-        schedule = None
+    # A recorded schedule is named by its copy in the new run's directory, instead of the temporary file.
+    schedule = overrides.get("schedule", SCHEDULE if plan.experiment.schedule else None)
     experiment = msgspec.structs.replace(plan.experiment, steered=options.get("steered", False), schedule=schedule)
     return replace(plan, experiment=experiment, commands=commands, same_seed="seed" not in overrides), notice

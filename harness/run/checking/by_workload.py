@@ -2,13 +2,11 @@
 
 A run directory records the options from which a workload builds its checkers. Here they are reconstructed:
 
-1. Features, such as compare-and-set, are taken from the operations, and guarantees from `--guarantee`.
-2. Each workload is checked under the read mode that its operations used, or once for each of several modes.
-3. A workload that does not pass is checked again with the weakest value of each guarantee that was not stated.
-4. The checks that belong to no workload follow.
+- Features, such as compare-and-set, and read modes are taken from the operations.
+- Guarantees, such as the isolation level, do not show in a history, so `--guarantee` states them.
 
-For example, a write skew is invalid under the default isolation level, and valid under the weakest. Step 3 therefore
-makes the verdict unknown, and asks for `--guarantee`.
+A guarantee that is not stated takes its default. If the history then does not pass, it is checked again with the
+weakest value of that guarantee. If the two verdicts differ, the result is unknown, and asks for `--guarantee`.
 """
 
 from __future__ import annotations
@@ -93,8 +91,7 @@ def check_by_workload(
     results = []
     with budgets(time_limit_s, len(history.operations), jobs) as budget:
         for workload in used:
-            with_defaults = _check_read_modes(workload, history, budget, WorkloadOptions(**known_options))
-            results += _recheck_with_weakest(with_defaults, workload, history, budget, known_options, expect)
+            results += _check_guarantees(workload, history, budget, known_options, expect)
         results += _common_results(history, budget)
     remarks = [unused_level_remark(known_options.get("isolation"), results), LEFT_OUT if history.nemesis else None]
     if any(workload.name == "leases" for workload in used):
@@ -133,93 +130,43 @@ def _parse_guarantees(expect: str | None) -> dict[str, Any]:
     return options
 
 
-def _check_read_modes(workload: Workload, history: History, budget: Budgets, options: WorkloadOptions) -> list[Result]:
-    """Step 2. If the main phase mixed modes that have different checkers, such as linearizable and stale reads, each
-    mode is checked on the updates and its own reads. Final reads in another mode do not count as mixing."""
-    operations = [operation for operation in history.operations if workload.owns(operation)]
-    modes = _read_modes(workload, operations)
-    main_phase_modes = _read_modes(workload, _without_final_reads(operations))
-    checkers = [workload.checkers(replace(options, read_mode=mode)) for mode in modes]
-    modes_share_checkers = all(of_mode == checkers[0] for of_mode in checkers)
-    if len(main_phase_modes) == 1 or modes_share_checkers:
-        return check_workload(workload, replace(options, read_mode=main_phase_modes[0]), Recording(history), budget)
-    results = []
-    for mode in modes:
-        subset = filter_history(history, partial(_is_update_or_read_in, mode))
-        for result in check_workload(workload, replace(options, read_mode=mode), Recording(subset), budget):
-            result.checker = f"{result.checker} ({mode or 'unnamed'} reads)"
-            results.append(result)
-    return results
-
-
-def _read_modes(workload: Workload, operations: Sequence[Operation]) -> list[str | None]:
-    """Returns the read modes of a workload's operations. None stands for reads without a mode, or for no reads."""
-    named = sorted({op.invoke.read for op in operations if op.invoke.read is not None})
-    if unknown := [mode for mode in named if mode not in READ_MODES]:
-        raise BadInput(
-            f"The reads of {workload.name} use the unknown read mode {', '.join(unknown)}: "
-            f"choose from {', '.join(READ_MODES)}."
-        )
-    has_unnamed = any(op.f in READS and op.invoke.read is None for op in operations)
-    return [None, *named] if has_unnamed or not named else [*named]
-
-
-def _without_final_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
-    """Leaves out a run's final reads, unless it has no other reads."""
-    updates = [op.invoked for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
-    last_update = max(updates, default=-1)
-
-    def is_final_read(op: Operation) -> bool:
-        return op.invoked > last_update and (op.invoke.final or op.invoke.read == "linearizable")
-
-    kept = [op for op in operations if not is_final_read(op)]
-    return kept if any(op.invoke.read or op.f in READS for op in kept) else operations
-
-
-def _is_update_or_read_in(mode: str | None, operation: Operation) -> bool:
-    requested = operation.invoke.read
-    return requested == mode or (requested is None and operation.f not in READS)
-
-
-def _recheck_with_weakest(
-    results: list[Result],
-    workload: Workload,
-    history: History,
-    budget: Budgets,
-    known_options: Mapping[str, Any],
-    expect: str | None,
+def _check_guarantees(
+    workload: Workload, history: History, budget: Budgets, known_options: Mapping[str, Any], expect: str | None
 ) -> list[Result]:
-    """Step 3. `results` assume the default for each guarantee that `known_options` lacks."""
-    default_verdict, default_options = verdict_of(results), WorkloadOptions(**known_options)
-    if default_verdict is Verdict.VALID:
+    """Checks one workload, and withholds the verdict if it depends on a guarantee that is not in `known_options`."""
+    options = WorkloadOptions(**known_options)
+    results = _check_read_modes(workload, history, budget, options)
+    verdict = verdict_of(results)
+    if verdict is Verdict.VALID:
         return results
-    for guarantee in (GUARANTEES[field] for field in GUARANTEES if field not in known_options):
-        weakest_options = replace(default_options, **_parse_guarantees(guarantee.weakest))
-        if workload.checkers(weakest_options) == workload.checkers(default_options):
-            continue  # this workload does not use the guarantee
-        weakest_results = _check_read_modes(workload, history, budget, weakest_options)
-        if verdict_of(weakest_results) is not default_verdict:
-            return _ask_for_guarantee(guarantee, results, expect)
-        if default_verdict is Verdict.INVALID:
+    for field, guarantee in GUARANTEES.items():
+        weakest = replace(options, **_parse_guarantees(guarantee.weakest))
+        is_irrelevant = workload.checkers(weakest) == workload.checkers(options)
+        if field in known_options or is_irrelevant:
+            continue
+        weakest_results = _check_read_modes(workload, history, budget, weakest)
+        if verdict_of(weakest_results) is not verdict:
+            # The question is asked only once, in place of the first result that did not pass.
+            first_failed = [result for result in results if result.verdict is not Verdict.VALID][:1]
+            return withhold(first_failed or results, _ask_for_guarantee(guarantee, results, expect))
+        if verdict is Verdict.INVALID:
             results = weakest_results  # only these anomalies hold whatever the system guarantees
     return results
 
 
-def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], expect: str | None) -> list[Result]:
-    """Replaces the results under a guarantee's default with an unknown one, which says what to pass to --guarantee."""
+def _ask_for_guarantee(guarantee: Guarantee, results: list[Result], expect: str | None) -> str:
+    """Says which options would settle the verdict. `results` are those under the guarantee's default."""
     option = f"--guarantee {expect}," if expect else "--guarantee "
     kinds = ", ".join(dict.fromkeys(anomaly.kind for result in results for anomaly in result.anomalies))
     outcome = f"{verdict_of(results)}: {kinds}" if kinds else f"{verdict_of(results)}"
-    question = (
+    return (
         f"the verdict depends on {guarantee.subject}, which the file does not state: pass {option}{guarantee.default} "
         f"if the system promises that ({outcome}), or {option}{guarantee.advice}"
     )
-    first_failed = next((result for result in results if result.verdict is not Verdict.VALID), None)
-    return withhold(results if first_failed is None else [first_failed], question)
 
 
 def _common_results(history: History, budget: Budgets) -> list[Result]:
-    """Step 4. Runs the checks that need only a history. Returns those that did not pass."""
+    """Runs the checks that belong to no workload and need only a history. Returns those that did not pass."""
     checkers: list[Checker] = [UnhandledExceptions()]
     if any(op.invoke.final for op in history.operations):
         checkers.append(ReplicaAgreement())
@@ -238,3 +185,50 @@ def _unread_keys(history: History) -> list[str]:
         return []
     attempted = {key for op in history.operations if op.invoked > healed for key in read_keys(op.invoke)}
     return [str(key) for key in unread_writes(history, since=healed) if key in attempted]
+
+
+def _check_read_modes(workload: Workload, history: History, budget: Budgets, options: WorkloadOptions) -> list[Result]:
+    """Checks one workload. If its read modes have different checkers, each mode is checked on its own."""
+    operations = [operation for operation in history.operations if workload.owns(operation)]
+    modes = _read_modes(workload, operations)
+    main_phase_modes = _read_modes(workload, _without_final_reads(operations))
+    checkers = [workload.checkers(replace(options, read_mode=mode)) for mode in modes]
+    modes_share_checkers = all(of_mode == checkers[0] for of_mode in checkers)
+    if len(main_phase_modes) == 1 or modes_share_checkers:
+        return check_workload(workload, replace(options, read_mode=main_phase_modes[0]), Recording(history), budget)
+    results = []
+    for mode in modes:
+        subset = filter_history(history, partial(_is_update_or_read_in, mode))
+        for result in check_workload(workload, replace(options, read_mode=mode), Recording(subset), budget):
+            result.checker = f"{result.checker} ({mode or 'unnamed'} reads)"
+            results.append(result)
+    return results
+
+
+def _without_final_reads(operations: Sequence[Operation]) -> Sequence[Operation]:
+    """Leaves out a run's final reads, which may have another mode than the rest, unless it has no other reads."""
+    updates = [op.invoked for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
+    last_update = max(updates, default=-1)
+
+    def is_final_read(op: Operation) -> bool:
+        return op.invoked > last_update and (op.invoke.final or op.invoke.read == "linearizable")
+
+    kept = [op for op in operations if not is_final_read(op)]
+    return kept if any(op.invoke.read or op.f in READS for op in kept) else operations
+
+
+def _read_modes(workload: Workload, operations: Sequence[Operation]) -> list[str | None]:
+    """Returns the read modes of a workload's operations. None stands for reads without a mode, or for no reads."""
+    named = sorted({op.invoke.read for op in operations if op.invoke.read is not None})
+    if unknown := [mode for mode in named if mode not in READ_MODES]:
+        raise BadInput(
+            f"The reads of {workload.name} use the unknown read mode {', '.join(unknown)}: "
+            f"choose from {', '.join(READ_MODES)}."
+        )
+    has_unnamed = any(op.f in READS and op.invoke.read is None for op in operations)
+    return [None, *named] if has_unnamed or not named else [*named]
+
+
+def _is_update_or_read_in(mode: str | None, operation: Operation) -> bool:
+    requested = operation.invoke.read
+    return requested == mode or (requested is None and operation.f not in READS)

@@ -4,7 +4,7 @@ Some systems accept a request and do its work later. A `Pause` is a period in wh
 active, and no read showed an advance. It means one of three things:
 
     it is shorter than the system's limit              the work may yet be done, so final reads in it are premature
-    it is longer, and nothing completes (`is_stall`)   work has stalled, which is the anomaly that is reported here
+    it is longer, and nothing completes (`is_stall`)   a stall, reported here; final reads in it are premature too
     it is longer, but later requests have completed    the waiting ones are lost, which the workload's checker reports
 
 The check has three steps:
@@ -66,36 +66,6 @@ def _replay(history: History, run: RunOutline, backlog: Backlog) -> list[FinalRe
             after_main = [event for event in events if event.time > main_end_ns]
             series.append(FinalReads(after_main, step in done_steps, backlog.pause()))
     return series
-
-
-class _WorkLimit(NamedTuple):
-    """How long a pause of the work may last."""
-
-    seconds: float
-    timed_out: Sequence[Pause] = ()
-    """The pauses at which a run of release 0.7 stopped waiting. It timed its limit from the first final read, so
-    these count as too long if they lasted for half of it."""
-
-    def is_exceeded_by(self, pause: Pause) -> bool:
-        return pause.length_s >= (self.seconds / 2 if pause in self.timed_out else self.seconds)
-
-
-def _work_limit(terms: RecoveryTerms, settings: Sequence[str], final_reads: Sequence[FinalReads]) -> _WorkLimit:
-    """Returns the stored limit. Release 0.7 stored none, so its parameters or the length of its final reads tell."""
-    if terms.work_limit_s:
-        return _WorkLimit(terms.work_limit_s)
-    timed_out = []
-    if terms.work_limit_s is None:
-        timed_out = [reads.pause for reads in final_reads if reads.is_done and reads.pause]
-    parameters = {name: text for name, _, text in (setting.partition("=") for setting in settings)}
-    value = parameters.get("convergence_timeout_s", "")
-    if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
-        return _WorkLimit(float(value), timed_out)
-    for reads in final_reads:
-        times = [event.time for event in reads.events if event.final]
-        if times and reads.is_done and reads.pause:
-            return _WorkLimit(max(1, (times[-1] - times[0]) // NS), timed_out)
-    return _WorkLimit(terms.limit_s, timed_out)
 
 
 @dataclass
@@ -238,3 +208,33 @@ def _anomaly(pause: Pause, text: str) -> Anomaly:
     details = {"time": pause.advanced.earliest, "until": pause.until_ns, "waiting": pause.waiting}
     node = {} if pause.node is None else {"node": pause.node}
     return Anomaly(kind=STALLED, text=text, operations=sorted(pause.operations), details=details | node)
+
+
+class _WorkLimit(NamedTuple):
+    """How long a pause of the work may last."""
+
+    seconds: float
+    timed_out: Sequence[Pause] = ()
+    """The pauses at which a run of release 0.7 stopped waiting. It timed its limit from the first final read, so
+    these count as too long if they lasted for half of it."""
+
+    def is_exceeded_by(self, pause: Pause) -> bool:
+        return pause.length_s >= (self.seconds / 2 if pause in self.timed_out else self.seconds)
+
+
+def _work_limit(terms: RecoveryTerms, settings: Sequence[str], final_reads: Sequence[FinalReads]) -> _WorkLimit:
+    """Returns the stored limit. Release 0.7 stored none, so its parameters or the length of its final reads tell."""
+    if terms.work_limit_s:
+        return _WorkLimit(terms.work_limit_s)
+    timed_out = []
+    if terms.work_limit_s is None:
+        timed_out = [reads.pause for reads in final_reads if reads.is_done and reads.pause]
+    parameters = {name: text for name, _, text in (setting.partition("=") for setting in settings)}
+    value = parameters.get("convergence_timeout_s", "")
+    if value.replace(".", "", 1).isdecimal():  # a number such as 30 or 2.5
+        return _WorkLimit(float(value), timed_out)
+    for reads in final_reads:
+        times = [event.time for event in reads.events if event.final]
+        if times and reads.is_done and reads.pause:
+            return _WorkLimit(max(1, (times[-1] - times[0]) // NS), timed_out)
+    return _WorkLimit(terms.limit_s, timed_out)

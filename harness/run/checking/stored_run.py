@@ -33,7 +33,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
-from raftstorm.harness.run.checking.accident import Accident, infer_accident
+from raftstorm.harness.run.checking.accident import infer_accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
 from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, with_recorded_system
@@ -133,11 +133,20 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
     without_premature_reads = progress.settled_recording() if progress else trusted
 
     simulation = msgspec.to_builtins(metadata.simulation)
-    results = [
-        *_check_server_exits(metadata, trusted, accident, is_truncated=missing_files is not None),
-        *run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs),
-        *_check_states_and_assertions(stored, trusted, accident),
-    ]
+    results = []
+    if (exits := metadata.exits) is not None:
+        if missing_files is not None:  # past the end of a truncated history, a kill looks like a crash
+            end_ns = trusted.history.events[-1].time if trusted.history.events else 0
+            exits = [each for each in exits if each.time <= end_ns]
+        elif accident:
+            exits = [each for each in exits if each.time < accident.intact_until]
+        results.append(check_exits(exits, trusted.history.nemesis, trusted.logs))
+    results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
+    if metadata.states is not None:
+        results.append(compare_states(metadata.states))
+    failed_disk = accident.disk_of if accident else None
+    if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
+        results.append(check_assertions(assertions, trusted.history.nemesis))
     if real_run is not None:
         results = _with_recovery(results, trusted, real_run, progress, stored.experiment.longest_recovery)
 
@@ -145,32 +154,6 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return results if missing_files is None else [*results, missing_files]
-
-
-def _check_server_exits(
-    metadata: RunMetadata, recording: Recording, accident: Accident | None, *, is_truncated: bool
-) -> Iterator[Result]:
-    exits, history = metadata.exits, recording.history
-    if exits is None:
-        return
-    if is_truncated:  # past the end of the history, a kill looks like a crash
-        end_ns = history.events[-1].time if history.events else 0
-        exits = [each for each in exits if each.time <= end_ns]
-    elif accident:
-        exits = [each for each in exits if each.time < accident.intact_until]
-    yield check_exits(exits, history.nemesis, recording.logs)
-
-
-def _check_states_and_assertions(
-    stored: _StoredRun, recording: Recording, accident: Accident | None
-) -> Iterator[Result]:
-    if stored.metadata.states is not None:
-        yield compare_states(stored.metadata.states)
-    assertions = stored.folder.assertions()
-    if accident:
-        assertions = [output for output in assertions if output.node != accident.disk_of]
-    if assertions:
-        yield check_assertions(assertions, recording.history.nemesis)
 
 
 def _with_recovery(

@@ -118,11 +118,13 @@ class _Failover:
 class _FaultTracker:
     """Follows each fault, by its id, through the commands that were sent and the events with which the nemesis reacts.
 
+    Commands: Begin -> `_requested` -> End -> `_due_to_end`.
+    Events: an attempt begins -> `_injecting` -> `active`, unless it fails and may be retried -> healed.
+
     A trigger is a fault with steps. Each step that fires injects a fault of its own, which ends by itself."""
 
     def __init__(self) -> None:
         self._requested: set[str] = set()
-        """The faults whose Begin command was sent, but not yet their End command."""
         self._due_to_end: set[str] = set()
         """The faults whose End command was sent, and the faults that triggers have injected."""
         self._injecting: dict[str, float] = {}
@@ -201,6 +203,7 @@ class ConditionalSchedule:
         self._faults = _FaultTracker()
         self._leaders_before: dict[str, Claims] = {}
         """Who led when each fault was asked to begin."""
+        self._awaited_injections: set[str] = set()
         self._members: list[str] = []
         """The nodes that served at the start."""
 
@@ -258,6 +261,7 @@ class ConditionalSchedule:
         if command.fault in self._faults.unfired_steps:  # a trigger takes effect later, if at all
             return
         self._leaders_before[command.fault] = self._leaders()
+        self._awaited_injections.add(command.fault)
         await self._wait_until_injected(command.fault)
         await self._world.sleep(POLL_INTERVAL_S)
 
@@ -270,8 +274,7 @@ class ConditionalSchedule:
 
     async def _end(self, command: End, condition: Condition) -> None:
         fault = command.fault
-        was_awaited = fault in self._leaders_before
-        injection_failed = was_awaited and fault not in self._faults.active
+        injection_failed = fault in self._awaited_injections and fault not in self._faults.active
         if condition.fired:
             while await self._wait_for_step(fault, condition.timeout_s):
                 pass

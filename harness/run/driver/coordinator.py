@@ -160,7 +160,7 @@ class Coordinator:
         # How the run went, for the caller to store.
         self.interrupted: Interrupted | None = None
         self.caught_up = True
-        """False if some node had not applied all committed entries before the final reads."""
+        """False once a wait for lagging nodes has timed out. `steps` cannot tell that from a wait that was skipped."""
         self.restarted = False
         self.steps = {step.name: step for step in planned_steps(plan, environment.system)}
         self.states: States | None = None
@@ -179,7 +179,7 @@ class Coordinator:
         self._workload_mix = self._create_workload_mix()
         self._nemesis = self._create_nemesis({**(manual_faults or {}), **plan.kinds})
         self.interpreter = self._create_interpreter()
-        self._real: RealSteps | None = None
+        self._real: RealSteps | None = None  # None if and only if the backend is simulated
         if not plan.backend.simulated:
             self._real = RealSteps(
                 plan, self.recovery_terms, self._world, monitor, recorder, self.interpreter, self._workload_mix
@@ -358,7 +358,7 @@ class Coordinator:
             self._world, self._monitor, self._put_scheduled, wait_for_recovery, has_background_work=has_work
         )
         self._recorder.subscribe(player.observe)
-        if self._plan.backend.simulated:  # a stored simulation must replay to the same end
+        if self._real is None:  # a stored simulation must replay to the same end
             await player.play(self._schedule())
         else:
             shortfall = self._workload_mix.shortfall()  # the successful operations that a verdict still needs
@@ -439,7 +439,8 @@ class Coordinator:
                 self._skip(f"after {seconds:g} s, {describe_nodes(self._monitor)}", CATCHING_UP)
                 return
             await self._world.sleep(POLL_INTERVAL_S)
-        self.steps[CATCHING_UP].done = self.caught_up  # a success after the final restart does not undo a timeout
+        if self.caught_up:  # a success after the final restart does not undo a timeout after healing
+            self.steps[CATCHING_UP].done = True
 
     # 3. The final reads
 
@@ -479,7 +480,7 @@ class Coordinator:
     def _reason_not_to_restart(self, checks_passed: bool) -> str | None:
         if self.interrupted is not None:
             return "the run was interrupted"
-        if not checks_passed or (self._plan.backend.simulated and not self.caught_up):
+        if not checks_passed or (self._real is None and not self.caught_up):
             return "an invariant was already violated"
         convergence = None if self._real is None else self._real.convergence
         if convergence is not None and (reason := convergence.reason_not_to_restart()):
