@@ -148,16 +148,31 @@ def check_all(
     checker = checker_for(model, initial=initial, expect=expect)
     _reject_unsupported(history, model)
     initial_value = model.initial if initial is DEFAULT else initial
-    zero = _zero_for_missing_key(history, model) if initial is DEFAULT else None
+    is_register = model.ignore_nil_reads  # only the register models set this
+    zero = None  # 0 or "", if a register's reads return that for a missing key
+    if is_register and history.readings and initial is DEFAULT:
+        zero = history.readings.zero
     uses_booleans = False  # whether updates respond with true or false
     if model.boolean_checker is not None and has_false_response(history, model.booleans):
         uses_booleans = True
         checker = model.boolean_checker(initial_value)
     shared_budget = budget()  # for all readings together; each check of weak reads gets a new one
 
+    def check_reading(reading: History) -> list[Result]:
+        if any(f in REMOVALS for f in model.functions):
+            return _check_container(model, initial_value, check_unambiguous, reading)
+        if _has_reads(model):
+            return check_both_meanings(reading, initial=initial_value if is_register else None, check=check_unambiguous)
+        return check_unambiguous(reading)
+
     def check_unambiguous(candidate: History) -> list[Result]:
-        normalized = _normalize(_zero_as_nil(candidate, zero), model, uses_booleans)
-        strong, weak = _split_off_weak_reads(normalized, model)
+        strong = _normalize(_zero_as_nil(candidate, zero), model, uses_booleans)
+        weak = None
+        if not STRONG_READS.issuperset(strong.read_modes):
+            from raftstorm.checkers.catalog.read_modes import split_by_read_mode, weak_read_checker  # slow to import
+
+            split = split_by_read_mode(strong, model.name)
+            strong, weak = split.strong, split.weaker
         try:
             result = run_checker(checker, Recording(strong), shared_budget, clock, reraise=(ModelMismatch,))
         except ModelMismatch as error:
@@ -166,19 +181,15 @@ def check_all(
             raise HistoryError(candidate.line_of(error.event), reason) from error
         results = [require_success(result, candidate)]
         if weak is not None:
-            results.append(_check_weak_reads(weak, initial_value, budget(), clock))
+            results.append(run_checker(weak_read_checker(initial_value), Recording(weak), budget(), clock))
         return results
 
-    def check_reading(reading: History) -> list[Result]:
-        if any(f in REMOVALS for f in model.functions):
-            return _check_container(model, initial_value, check_unambiguous, reading)
-        if _has_reads(model):
-            register_initial = initial_value if model.ignore_nil_reads else None
-            return check_both_meanings(reading, initial=register_initial, check=check_unambiguous)
-        return check_unambiguous(reading)
-
     results = check_every_reading(history, check_reading)
-    _add_remarks(results[0], history, model, zero)
+    remarks = unused_input_remarks(history) if _is_builtin(model) else []
+    if zero is not None:
+        remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
+    if remarks:
+        results[0].details["remark"] = " ".join([results[0].details.get("remark", ""), *remarks]).strip()
     return results
 
 
@@ -200,11 +211,6 @@ def _reject_unsupported(history: History, model: Model) -> None:
         raise HistoryError(history.unordered_line, why)
     if _is_builtin(model):
         validate_transactions(history)
-
-
-def _zero_for_missing_key(history: History, model: Model) -> Any:
-    """Returns 0 or "" if a register's reads return that for a missing key, and otherwise None."""
-    return history.readings.zero if history.readings and model.ignore_nil_reads else None
 
 
 def _zero_as_nil(history: History, zero: Any) -> History:
@@ -236,21 +242,6 @@ def _normalize(history: History, model: Model, keep_booleans: bool) -> History:
     return history.with_events(msgspec.structs.replace(event, **model.rewrites[event.f]) for event in events)
 
 
-def _split_off_weak_reads(history: History, model: Model) -> tuple[History, History | None]:
-    if STRONG_READS.issuperset(history.read_modes):
-        return history, None
-    from raftstorm.checkers.catalog.read_modes import split_by_read_mode  # slow to import
-
-    split = split_by_read_mode(history, model.name)
-    return split.strong, split.weaker
-
-
-def _check_weak_reads(history: History, initial: Any, budget: Budget, clock: Callable[[], float]) -> Result:
-    from raftstorm.checkers.catalog.read_modes import weak_read_checker  # slow to import
-
-    return run_checker(weak_read_checker(initial), Recording(history), budget, clock)
-
-
 def _check_container(model: Model, initial: Any, check: Check, history: History) -> list[Result]:
     """Checks a queue or a stack. The verdict is unknown if many elements may have been lost to timed-out removals."""
     from raftstorm.checkers.catalog.empty_results import check_empty_results
@@ -266,15 +257,7 @@ def _check_container(model: Model, initial: Any, check: Check, history: History)
 
 
 def _has_reads(model: Model) -> bool:
-    return model.ignore_nil_reads or any(f in READS for f in model.functions)
-
-
-def _add_remarks(result: Result, history: History, model: Model, zero: Any) -> None:
-    remarks = unused_input_remarks(history) if _is_builtin(model) else []
-    if zero is not None:
-        remarks.append(f"Nothing wrote {zero!r}, so a read of it counts as a read of a missing key.")
-    if remarks:
-        result.details["remark"] = " ".join([result.details.get("remark", ""), *remarks]).strip()
+    return model.ignore_nil_reads or any(f in READS for f in model.functions)  # multi-register reads within a txn
 
 
 def _combine(first: Result, second: Result) -> Result:

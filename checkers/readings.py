@@ -1,13 +1,16 @@
 """Checks a history file under every plausible reading, and gives a verdict only if they agree.
 
-A file in a format such as CSV can leave choices open: a field may or may not be part of the key, and an error on a read
-may mean "not found". formats/choices.py finds them. A *reading* takes one option of each choice. The *first* reading
-takes every first option, and is the history that a reader returns.
+A reader can report three kinds of ambiguity, which are handled in this order:
 
-A *lenient* option can only remove anomalies, so it needs no check if the history is valid without it.
+1. `history.doubt` is a reason to give no verdict at all.
+2. `history.rival` is one other history that the file may stand for, such as one that ignores suspicious results.
+3. `history.readings` has open choices, such as whether a field is part of the key (formats/choices.py). A *reading*
+   takes one option of each. The *first* reading takes every first option, and is the history that the reader returns.
 
-A reading under which no read succeeded, or all operations of a kind failed, is implausible and gives no verdict. If the
-first reading is implausible, the verdict is unknown whatever the others say.
+A *lenient* rival or option can only remove anomalies, so it needs no check if the history is valid without it.
+
+A reading is *implausible* if, for example, every write failed. For the first reading, that makes the verdict unknown.
+Any other implausible reading is ignored, except that one that passes without a successful read counts as unknown.
 """
 
 from __future__ import annotations
@@ -19,7 +22,7 @@ from typing import Final
 
 from raftstorm.checkers.coverage.stats import count
 from raftstorm.checkers.errors import BadOption, HistoryError
-from raftstorm.checkers.history import Choice, History, Readings, Rival
+from raftstorm.checkers.history import Choice, History, Readings
 from raftstorm.checkers.operations.operation import QUERIES
 from raftstorm.checkers.operations.timestamp_order import Check, check_both_orders, verdict_of, withhold
 from raftstorm.checkers.verdict import Result, Verdict
@@ -35,31 +38,25 @@ Reading = tuple[int, ...]
 def check_every_reading(history: History, check: Check) -> list[Result]:
     """Checks a history from a file. The verdict is unknown if it rests on a guess about what the file means."""
     results = check_both_orders(history, check)
-    doubt = history.doubt or _doubt_from_other_readings(history, verdict_of(results), check)
-    return withhold(results, doubt) if doubt else results
-
-
-def _doubt_from_other_readings(history: History, verdict: Verdict, check: Check) -> str:
-    """Returns why the first reading's verdict cannot be given, or "" if it can."""
-    # If nil reads or equal timestamps made the verdict unknown, its advice may hold for the first reading only.
-    may_depend_on_reading = history.ambiguous_nil or history.split_clients
-    if verdict is Verdict.UNKNOWN and not may_depend_on_reading:
-        return ""
-    if history.rival is not None and _rival_contradicts(history.rival, verdict, check):
-        return history.rival.advice
+    verdict, rival = verdict_of(results), history.rival
+    if history.doubt:
+        return withhold(results, history.doubt)
+    # An unknown verdict is final, unless it may be due to nil reads or equal timestamps. Its advice may then hold for
+    # the first reading only, so the others are checked too.
+    if verdict is Verdict.UNKNOWN and not history.ambiguous_nil and not history.split_clients:
+        return results
+    if rival is not None and verdict is not Verdict.UNKNOWN:
+        is_implied = rival.lenient and verdict is Verdict.VALID
+        if not is_implied and verdict_of(check_both_orders(rival.read(), check)) is not verdict:
+            return withhold(results, rival.advice)
     if history.readings is None:
-        return ""
-    if reason := implausibility(history, verdict):
-        question = _Comparison(history.readings, check, Verdict.UNKNOWN).question()
-        return f"{reason}, so the file may have been misread; {question or WAY_OUT}"
-    return _Comparison(history.readings, check, verdict).question()
-
-
-def _rival_contradicts(rival: Rival, verdict: Verdict, check: Check) -> bool:
-    """A rival is another history that the file may stand for, such as one that ignores suspicious results."""
-    if verdict is Verdict.UNKNOWN or (verdict is Verdict.VALID and rival.lenient):
-        return False
-    return verdict_of(check_both_orders(rival.read(), check)) is not verdict
+        return results
+    reason = implausibility(history, verdict)
+    first_verdict = Verdict.UNKNOWN if reason else verdict  # then any reading with a definite verdict is asked about
+    question = _Comparison(history.readings, check, first_verdict).question()
+    if reason:
+        return withhold(results, f"{reason}, so the file may have been misread; {question or WAY_OUT}")
+    return withhold(results, question) if question else results
 
 
 def open_question(history: History) -> str:
@@ -152,15 +149,11 @@ class _Comparison:
     def _verdict(self, reading: Reading) -> Verdict | None:
         """Returns a reading's verdict: None if it is implausible, and unknown if it cannot be checked."""
         if reading not in self._verdicts:
-            is_implied = any(self._verdict(stricter) is Verdict.VALID for stricter in self._stricter_readings(reading))
-            self._verdicts[reading] = Verdict.VALID if is_implied else self._check_reading(reading)
+            # A lenient option needs no check if the reading is valid with that choice's first option instead.
+            lenient = [at for at, taken in enumerate(reading) if taken and self._choices[at].options[taken].lenient]
+            implied = any(self._verdict(_with_option(reading, at, 0)) is Verdict.VALID for at in lenient)
+            self._verdicts[reading] = Verdict.VALID if implied else self._check_reading(reading)
         return self._verdicts[reading]
-
-    def _stricter_readings(self, reading: Reading) -> Iterator[Reading]:
-        """Yields the readings in which one lenient option is replaced by its choice's first option."""
-        for choice, option in enumerate(reading):
-            if option != 0 and self._choices[choice].options[option].lenient:
-                yield _with_option(reading, choice, 0)
 
     def _check_reading(self, reading: Reading) -> Verdict | None:
         try:

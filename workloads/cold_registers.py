@@ -57,25 +57,21 @@ class ColdRegisters(msgspec.Struct, frozen=True):
         if not context.free:
             return PENDING
         writers = context.narrow(writer_threads(context.all))
-        if writers.free and self._draws_update(context):
-            return self._delete_oldest(writers) if self._is_delete_due(context.time) else self._write(context, writers)
-        key = key_name(self.prefix, context.rng.below(max(self.used, 1)))
-        return fill(Invocation(f="read", key=key, read=self.mode), context), self
+        if not writers.free or (self.used > 0 and context.rng.fraction() >= UPDATE_SHARE):
+            key = key_name(self.prefix, context.rng.below(max(self.used, 1)))
+            return fill(Invocation(f="read", key=key, read=self.mode), context), self
+        if self._is_delete_due(context.time):
+            delete = Invocation(f="write", key=key_name(self.prefix, self.live[0].number))
+            return fill(delete, writers), msgspec.structs.replace(self, live=self.live[1:])
+        return self._write(context, writers)
 
     def update(self, context: Context, event: Event) -> Generator:
         return self
-
-    def _draws_update(self, context: Context) -> bool:
-        return self.used == 0 or context.rng.fraction() < UPDATE_SHARE
 
     def _is_delete_due(self, now_ns: int) -> bool:
         if not self.deletes or not self.live:
             return False
         return len(self.live) >= LIVE_KEYS or now_ns - self.live[0].written_ns >= LIFETIME_NS
-
-    def _delete_oldest(self, writers: Context) -> Step:
-        delete = Invocation(f="write", key=key_name(self.prefix, self.live[0].number))
-        return fill(delete, writers), msgspec.structs.replace(self, live=self.live[1:])
 
     def _write(self, context: Context, writers: Context) -> Step:
         number = self._key_to_write(context)

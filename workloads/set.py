@@ -1,4 +1,4 @@
-"""set: elements are added, removed and looked up, and the whole set is read.
+"""set: elements are added and removed, and the whole set is read.
 
 Every add has its own element, so that the history shows which add a read missed. If the system is `idempotent`,
 adds are repeated, as its real clients would: after an unknown outcome, and sometimes while the first is in progress.
@@ -104,15 +104,12 @@ def _deduplicate(event: Event) -> Event:
 
 
 def create_checkers(options: WorkloadOptions) -> Sequence[Checker]:
+    def tolerant(checker: Checker) -> Checker:
+        return WithoutDuplicates(checker) if options.at_least_once else checker
+
     if only_converges(options):
-        return (_allowing_redelivery(ConvergentSet(), options),)
-    checkers = (ObjectLinearizability("set"), SetFull())
-    return tuple(StrongReads(_allowing_redelivery(checker, options)) for checker in checkers)
-
-
-def _allowing_redelivery(checker: Checker, options: WorkloadOptions) -> Checker:
-    """A system that applies each add at least once may list an element twice."""
-    return WithoutDuplicates(checker) if options.at_least_once else checker
+        return (tolerant(ConvergentSet()),)
+    return (StrongReads(tolerant(ObjectLinearizability("set"))), StrongReads(tolerant(SetFull())))
 
 
 WORKLOAD: Final = KeyedWorkload(

@@ -78,8 +78,12 @@ def check_empty_results(history: History, initial: Any, check: Check, *, redeliv
         elif op.outcome is _OK:
             possible_markers.append(op)
     batches = _find_batches(list_results, added)
-    if not redelivers:
-        _reject_long_batches(history, batches)
+    for op in batches:
+        if len(op.value) > 1 and not redelivers:
+            why = f"the {op.f} returns several elements, which only --model total-queue can check"
+            raise HistoryError(
+                history.line_of(op.returned), f"{why}; it assumes that duplicates and any order are fine"
+            )
     rewritten += _rewrite_batches(batches, removals)
 
     questions = list(_marker_questions(possible_markers, added, result_field))
@@ -125,16 +129,6 @@ def _find_batches(list_results: Sequence[Operation], added: Set[Hashable]) -> Se
     return [op for op in list_results if all(canonical(element) in added for element in op.value)]
 
 
-def _reject_long_batches(history: History, batches: Sequence[Operation]) -> None:
-    for op in batches:
-        if len(op.value) > 1:
-            raise HistoryError(
-                history.line_of(op.returned),
-                f"the {op.f} returns several elements, which only --model total-queue can check; "
-                "it assumes that duplicates and any order are fine",
-            )
-
-
 def _rewrite_batches(batches: Sequence[Operation], removals: Sequence[Operation]) -> Iterator[Event]:
     """Rewrites the results [x] to x and [] to null. If any list is longer, renames the operations to BATCH instead."""
     if all(len(op.value) <= 1 for op in batches):
@@ -171,7 +165,11 @@ def _marker_questions(
 
 def _failure_questions(removals: Sequence[Operation], mapping: FieldMap, result_field: str) -> Iterator[_Question]:
     """Yields the failures that may stand for an empty queue, unless --map has explained them."""
-    failures = _group_failures(removals, result_field)
+    failures = defaultdict(list)  # by a field and the reason in that field, such as ("error", "empty")
+    for op in removals:
+        if op.outcome is _FAIL and op.completion:
+            field, reason = ("error", op.completion.error) if op.completion.error else (result_field, _result(op))
+            failures[field, spelling(reason)].append(op)
     has_null_results = any(op.value is None for op in removals if op.outcome is _OK)
     # A file with only one kind of failure and no null results has no other way to record an empty queue.
     may_fail_when_empty = len(failures) == 1 and "type" in mapping.fields and not has_null_results
@@ -184,18 +182,6 @@ def _failure_questions(removals: Sequence[Operation], mapping: FieldMap, result_
             has_map_entry = any(scope.startswith(f"{f}:") for scope in mapping.values)
             if not has_map_entry:
                 yield _Question(f"a {f} that fails without a reason", operations, ("absent", "fail"), "type", "fail")
-
-
-def _group_failures(removals: Sequence[Operation], result_field: str) -> dict[tuple[str, str], list[Operation]]:
-    """Groups the failed removals by a field and the reason in that field, such as ("error", "empty")."""
-    failures = defaultdict(list)
-    for op in removals:
-        if op.outcome is _FAIL and op.completion:
-            if op.completion.error:
-                failures["error", spelling(op.completion.error)].append(op)
-            else:
-                failures[result_field, spelling(op.completion.value)].append(op)
-    return failures
 
 
 def _check_each_meaning(

@@ -1,12 +1,12 @@
 """The models that --model accepts: their operations, initial values and checkers.
 
-To add a model, add an entry to `MODELS`. Checkers are imported on first use, because importing all of them takes longer
+To add a model, add it to `_ENTRIES`. Checkers are imported on first use, because importing all of them takes longer
 than checking a short history.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Mapping, Sequence, Set
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from itertools import islice
@@ -310,33 +310,23 @@ def infer_model(history: History) -> str:
 
 
 def _candidates(history: History) -> Sequence[str]:
-    return _models_by_values(history) or _models_by_names(history.functions)
-
-
-def _models_by_names(functions: Set[str]) -> Sequence[str]:
-    """Returns the models that have all of these operations."""
-    models = [name for name, model in MODELS.items() if functions <= set(model.functions)]
-    if not models and {"send", "poll"} <= functions:
-        return ("kafka",)  # the check then reports which operation is not supported
-    if "remove" in functions and "set" in models:
-        return ("set",)
-    return models
-
-
-def _models_by_values(history: History) -> Sequence[str]:
-    """Uses the values to choose among models whose operations have the same names. Returns () if that does not help."""
+    """Returns the models that fit the names of a history's operations and, where those are ambiguous, their values."""
     functions = history.functions
+    may_be_transactions = "txn" in functions and functions <= {"txn", *MODELS["kafka"].functions}
+    if may_be_transactions and (models := _transaction_models(history)):
+        return models
     if functions == {"txn"} and isinstance(history.operations[0].invoke.value, dict):
-        return _transaction_models(history) or ("etcd",)
-    if "txn" in functions and functions <= {"txn", *MODELS["kafka"].functions}:
-        return _transaction_models(history)
+        return ("etcd",)
     if "write" in functions and functions <= {"read", "write"}:
         return ("register", "causal-reverse") if _only_reads_return_lists(history) else ("register",)
     if _is_register_with_get_and_put(history):
-        return ("cas-register",) if "cas" in functions else ("register",)
-    if functions == {"add", "read"}:
-        return _counter_or_set_models(history)
-    return ()
+        return ("cas-register" if "cas" in functions else "register",)
+    if functions == {"add", "read"} and (models := _counter_or_set_models(history)):
+        return models
+    models = [name for name, model in MODELS.items() if functions <= {*model.functions}]
+    if not models and {"send", "poll"} <= functions:  # checking it then reports which operation is not supported
+        return ("kafka",)
+    return ("set",) if "remove" in functions and "set" in models else models
 
 
 def _only_reads_return_lists(history: History) -> bool:

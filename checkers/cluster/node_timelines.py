@@ -97,11 +97,8 @@ class NodeTimeline:
 
     def is_silent(self, time: int) -> bool:
         """Returns True if the node did not answer its last poll at or before a time."""
-        missed_polls = bisect_right(self.silences, time)
-        if not missed_polls:
-            return False
-        last_answer = self.at(time)
-        return last_answer is None or last_answer.time <= self.silences[missed_polls - 1]
+        position, state = bisect_right(self.silences, time), self.at(time)
+        return position > 0 and (state is None or state.time <= self.silences[position - 1])
 
     def after(self, time: int) -> NodeState | None:
         """Returns the next state after a time, unless the node restarted in between."""
@@ -140,26 +137,21 @@ class NodeTimeline:
         return [*_leaderships(self.states, self.is_traced)]
 
     def periods(self) -> Iterator[RolePeriod]:
-        """Yields the node's roles over time. A period ends at a restart, a missed poll, or a new role or term."""
+        """Yields the node's roles over time. A restart ends a period at the record before it."""
         answered = zip(self._times, self.states, strict=True)
         unanswered = ((time, None) for time in self.silences)
-        period_start: NodeState | None = None
+        first: NodeState | None = None  # the first state of the current period
         previous_ns = 0
         for time, state in merge(answered, unanswered, key=itemgetter(0)):
-            if period_start is None:
-                period_start = state
-            elif state is not None and state.event == "start":  # the old process was last seen at the previous record
-                yield self._period(period_start, previous_ns)
-                period_start = state
-            elif state is None or (state.role, state.term) != (period_start.role, period_start.term):
-                yield self._period(period_start, time)
-                period_start = state
+            restarted = state is not None and state.event == "start"
+            if first and (state is None or restarted or (state.role, state.term) != (first.role, first.term)):
+                end_ns = previous_ns if restarted else time
+                yield RolePeriod(self.node, first.role, first.term or None, first.time, end_ns)
+                first = None
+            first = first or state
             previous_ns = time
-        if period_start is not None:
-            yield self._period(period_start, previous_ns)
-
-    def _period(self, start: NodeState, end_ns: int) -> RolePeriod:
-        return RolePeriod(self.node, start.role, start.term or None, start.time, end_ns)
+        if first:
+            yield RolePeriod(self.node, first.role, first.term or None, first.time, previous_ns)
 
 
 def _more_committed(one: NodeState, other: NodeState) -> NodeState:
@@ -222,7 +214,7 @@ def _parse_state(
     if term is None or not isinstance(role, str):
         return None
     commit, applied, last_index = (_integer(record.get(name)) or 0 for name in ("commit", "applied", "last_index"))
-    reads_by_confirmation = record.get("reads")
+    has_stable_voters = isinstance(record.get("voters"), list) and not record.get("outgoing")
     return NodeState(
         time=time,
         line=line,
@@ -238,17 +230,11 @@ def _parse_state(
         last_index=last_index,
         last_term=_integer(record.get("last_term")),
         durable=_integer(record.get("durable_index")),
-        voters=_stable_voters(record),
+        voters=frozenset(filter(None, map(_name, record["voters"]))) if has_stable_voters else None,
         hash=_name(record.get("hash")),
-        unconfirmed=_integer(reads_by_confirmation.get("nothing")) if isinstance(reads_by_confirmation, dict) else None,
+        unconfirmed=_integer(reads.get("nothing")) if isinstance(reads := record.get("reads"), dict) else None,
         offset_ns=offset_ns,
     )
-
-
-def _stable_voters(record: Mapping[str, Any]) -> frozenset[str] | None:
-    if record.get("outgoing") or not isinstance(record.get("voters"), list):
-        return None
-    return frozenset(voter for voter in record["voters"] if _name(voter))
 
 
 def _integer(value: Any) -> int | None:

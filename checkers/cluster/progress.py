@@ -130,10 +130,7 @@ class Backlog:
         elif event.type is EventType.INVOKE:
             self._invocations[event.process] = event
             self._observe_invocation(event)
-        else:
-            invoke = self._invocations.pop(event.process, None)
-            if invoke is None or event.type is not EventType.OK:
-                return
+        elif (invoke := self._invocations.pop(event.process, None)) and event.type is EventType.OK:
             if event.f == "add":
                 self._accept(invoke, event.time)
             elif event.f == "read" and event.read is not None:

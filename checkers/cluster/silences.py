@@ -106,20 +106,15 @@ class Silences:
 
     def current(self) -> dict[str, Silence]:
         """Returns the silences of the `CLUSTER` and of the nodes that ought to serve. Call it only between faults."""
-        silences = self._silences_by_polls()
-        for node, requests in self._failed_requests.items():
-            if node in self._responded_before_faults:  # otherwise it is a standby
+        # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
+        polls = self._failed_polls if self._up_before_faults.issuperset(self._nodes) else {}
+        silences = {node: silence for node, silence in polls.items() if node in self._up_before_faults}
+        for node, silence in self._failed_requests.items():
+            if node in self._responded_before_faults:
                 last_failed_poll_ns = silences[node].until_ns if node in silences else 0
-                silences[node] = replace(requests, until_ns=max(requests.until_ns, last_failed_poll_ns))
-        if silences:
-            for node in self.excused():
-                silences.pop(node, None)
-        return silences
-
-    def _silences_by_polls(self) -> dict[str, Silence]:
-        if not self._up_before_faults.issuperset(self._nodes):  # in this system, a healthy standby may fail its polls
-            return {}
-        return {node: silence for node, silence in self._failed_polls.items() if node in self._nodes}
+                silences[node] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
+        excused = self.excused() if silences else set()
+        return {node: silence for node, silence in silences.items() if node not in excused}
 
     def excused(self) -> set[str]:
         """Returns the nodes that need not serve because they may have lost data, and `CLUSTER` if there are any."""
@@ -141,33 +136,21 @@ class Silences:
     def _observe_completion(self, event: Event, sent_ns: int) -> None:
         code = (event.error or "").partition(":")[0]
         is_served = event.type is EventType.OK or code in REJECTIONS
-        if code == _CLIENT_BUG:
+        if code == _CLIENT_BUG or (event.f == "drain" and not is_served):  # a long queue may outlast any timeout
             return
-        if event.f == "drain" and not is_served:  # draining a long queue may outlast any timeout
+        self._record(CLUSTER, is_served, event, sent_ns)
+        if event.node is None or event.node not in self._nodes:
             return
-        if is_served:
-            self._record_response(CLUSTER, event, sent_ns)
-        else:
-            self._record_failure(CLUSTER, event, sent_ns)
-
-        node = event.node
-        if node is None or node not in self._nodes:
+        if event.served_by is not None:
+            # The node redirected the request. That ends its series of failed requests, but only the node that served
+            # the request counts as having responded.
+            self._failed_requests.pop(event.node, None)
+            self._record(event.served_by, True, event, sent_ns)
             return
-        if event.served_by is not None:  # the node redirected the request, which is neither a failure nor a response
-            self._failed_requests.pop(node, None)
-            self._record_response(event.served_by, event, sent_ns)
-        elif is_served:
-            self._record_response(node, event, sent_ns)
-        else:
-            self._observe_error(node, code, event, sent_ns)
-
-    def _observe_error(self, node: str, code: str, event: Event, sent_ns: int) -> None:
-        if sent_ns < self._first_fault_ns:
-            self._errors_before_faults.setdefault(node, set()).add(code)
-        if code == NOT_LEADER or self._has_become_standby(node, code):
-            self._record_response(node, event, sent_ns)
-        else:
-            self._record_failure(node, event, sent_ns)
+        if not is_served and sent_ns < self._first_fault_ns:
+            self._errors_before_faults.setdefault(event.node, set()).add(code)
+        responds = is_served or code == NOT_LEADER or self._has_become_standby(event.node, code)
+        self._record(event.node, responds, event, sent_ns)
 
     def _has_become_standby(self, node: str, code: str) -> bool:
         """Returns True if a node that used to respond now fails with the same error code as the original standbys."""
@@ -176,13 +159,14 @@ class Silences:
             code in self._errors_before_faults[standby] for standby in standbys
         )
 
-    def _record_response(self, node: str, event: Event, sent_ns: int) -> None:
-        self.forget(node)
-        self._last_response_ns[node] = event.time
-        if sent_ns < self._first_fault_ns:
-            self._responded_before_faults.add(node)
-
-    def _record_failure(self, node: str, event: Event, sent_ns: int) -> None:
+    def _record(self, node: str, responds: bool, event: Event, sent_ns: int) -> None:
+        """Ends, starts or extends a node's silence, given the completion of a request."""
+        if responds:
+            self.forget(node)
+            self._last_response_ns[node] = event.time
+            if sent_ns < self._first_fault_ns:
+                self._responded_before_faults.add(node)
+            return
         silence = self._failed_requests.setdefault(node, Silence(event.time, event.time))
         # A request that was sent before the silence began does not extend it: the node may have served others since.
         if sent_ns >= silence.since_ns:

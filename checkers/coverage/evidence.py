@@ -28,7 +28,7 @@ from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_gr
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
 from raftstorm.checkers.coverage.run_outline import RunOutline
-from raftstorm.checkers.coverage.unread_writes import Key, read_keys, unread_writes, written_keys
+from raftstorm.checkers.coverage.unread_writes import read_keys, unread_writes, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.final_recovery import describe_silence, track_silences
@@ -118,25 +118,21 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     # If a final read was sent for such a key, it must have failed.
     final_operations = [op for op in history.operations if op.invoked >= since]
     failed_reads = [op for op in final_operations if any(key in without_final_read for key in read_keys(op.invoke))]
+    failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
+    with_failed_read = {key: count for key, count in without_final_read.items() if key in failed_keys}
 
-    if failed_reads:
-        failed_keys = {key for op in failed_reads for key in read_keys(op.invoke)}
-        with_failed_read = {key: count for key, count in without_final_read.items() if key in failed_keys}
-        error = _commonest_error(failed_reads)
-        remedy = f"The final reads failed with {error}: check that some node serves them after healing."
-        yield _uncovered_writes_gap(without_any_read | with_failed_read, remedy)
-    elif without_any_read:
+    if uncovered := without_any_read | with_failed_read:
         remedy = "No final read was sent for them: run the test again, with a workload that ends with final reads."
-        yield _uncovered_writes_gap(without_any_read, remedy)
+        if failed_reads:
+            error = _commonest_error(failed_reads)
+            remedy = f"The final reads failed with {error}: check that some node serves them after healing."
+        consequence = f"so their loss would go unnoticed. {remedy}"
+        yield unread_gap(uncovered, "No final read covered", consequence, harmless=False)
     elif without_final_read:  # releases before 0.3 did not read retired keys again
         consequence = "so a later loss would not show."
         yield unread_gap(without_final_read, "Only reads before the final ones saw", consequence, harmless=True)
     elif any(op.outcome is EventType.OK and written_keys(op.invoke) for op in history.operations):
         yield "Every written key was read at the end."
-
-
-def _uncovered_writes_gap(writes: Mapping[Key, int], remedy: str) -> Gap:
-    return unread_gap(writes, "No final read covered", f"so their loss would go unnoticed. {remedy}", harmless=False)
 
 
 def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
@@ -197,38 +193,34 @@ def _unreached_gap(nodes: Sequence[str], error: str, run: RunOutline) -> Gap:
 
 
 def _unrecovered_nodes(
-    recording: Recording, run: RunOutline, serving: Mapping[str, Sequence[Operation]]
+    recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]
 ) -> Iterator[Gap]:
-    """Yields a gap for each node that once served clients, but failed all of its final reads."""
+    """Yields a gap for each node that once served clients, but failed all of its last final reads.
+
+    The gap is harmless if the node is up and refuses clients as a standby does. There is none for a node that was
+    silent beyond the recovery limit, because that is reported as an anomaly."""
     if run.final_reads_ns is None:
         return
-    for node, operations in serving.items():
+    last_polls = {poll.get("node"): poll for poll in recording.statuses}
+    restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
+    occasion = "the final restart" if restarted else "healing"
+    for node, operations in served.items():
         final_reads = [op for op in operations if op.invoke.time >= run.final_reads_ns]
-        has_responded = any(is_served(op) or _error_code(op) == NOT_LEADER for op in final_reads)
-        if has_responded or not final_reads:
+        if not final_reads or any(is_served(op) or _error_code(op) == NOT_LEADER for op in final_reads):
             continue
         silence = track_silences(recording, run).current().get(node)
-        if silence is None:  # the node is not expected to serve, for example because it is now a standby
-            yield _failed_reads_gap(recording, node, final_reads)
-        elif run.recovery is None or silence.length_s < run.recovery.limit_s:  # a longer silence is an anomaly
+        if silence is None:
+            reads = "its only read" if len(final_reads) == 1 else f"all {len(final_reads):,} reads"
+            is_available = node not in last_polls or is_up(last_polls[node])
+            advice = "" if is_available else " It was still unavailable at the end: see its log."
+            text = f"{node} failed {reads} after {occasion} ({_commonest_error(final_reads)}).{advice}"
+            yield Gap("unrecovered-node", text, harmless=is_available, count=1)
+        elif run.recovery is None or silence.length_s < run.recovery.limit_s:
             text = (
                 f"{describe_silence(node, silence, recording.statuses)}. The run ended before the recovery limit. "
                 f"Replay it to see whether {node} is stuck or only slow."
             )
             yield Gap("unrecovered-node", text, harmless=False, count=1)
-
-
-def _failed_reads_gap(recording: Recording, node: str, final_reads: Sequence[Operation]) -> Gap:
-    restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
-    occasion = "the final restart" if restarted else "healing"
-    reads = "its only read" if len(final_reads) == 1 else f"all {len(final_reads):,} reads"
-    text = f"{node} failed {reads} after {occasion} ({_commonest_error(final_reads)})."
-
-    polls = [poll for poll in recording.statuses if poll.get("node") == node]
-    is_available = not polls or is_up(polls[-1])
-    if not is_available:
-        text += " It was still unavailable at the end: see its log."
-    return Gap("unrecovered-node", text, harmless=is_available, count=1)
 
 
 def _error_code(op: Operation) -> str:
@@ -248,20 +240,25 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
-    cluster = groups.get("")  # a system that declares no groups has a single group without a name
-    if cluster is not None:
-        if len(cluster.usual_leaders) > 1:
-            yield Gap(
-                "undeclared-groups", f"{len(cluster.usual_leaders)} nodes led without any fault. {DECLARE_GROUPS}"
-            )
+    if "" in groups:  # the system declares no groups
+        if len(leaders := groups[""].usual_leaders) > 1:
+            yield Gap("undeclared-groups", f"{len(leaders)} nodes led without any fault. {DECLARE_GROUPS}")
         if had_faults:
-            yield from _unsharded_failovers(cluster, run, advice)
-    else:
-        key_locations = set(key_groups(recording.statuses).values())
-        groups_with_keys = [name for name in groups if name in key_locations]
-        yield from _key_placement(list(groups), groups_with_keys)
-        if had_faults:
-            yield from _sharded_failovers(groups, groups_with_keys, run, advice)
+            yield from _unsharded_failovers(groups[""], run, advice)
+        return
+    with_keys = set(key_groups(recording.statuses).values())
+    used = [name for name in groups if name in with_keys]
+    yield from _key_placement(list(groups), used)
+    if not had_faults:
+        return
+    changed = [name for name, group in groups.items() if _changed_leader(group, run)]
+    relevant = used or list(groups)  # all groups count if no key could be placed
+    unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
+    if changed:
+        yield f"Faults caused a change of leader in {_listed(changed)}."
+    if unchanged:
+        text = f"No failover was tested in {_listed(unchanged)}. {advice}"
+        yield Gap("undisturbed-leader", text, count=len(unchanged))
 
 
 def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:
@@ -307,19 +304,6 @@ def _key_placement(groups: Sequence[str], groups_with_keys: Sequence[str]) -> It
         yield f"Keys were in every group ({len(groups)})."
 
 
-def _sharded_failovers(
-    groups: Mapping[str, ReplicationGroup], groups_with_keys: Sequence[str], run: RunOutline, advice: str
-) -> Iterator[CoverageNote]:
-    changed = [name for name, group in groups.items() if _changed_leader(group, run)]
-    relevant = groups_with_keys or list(groups)  # all groups count if no key could be placed
-    unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
-    if changed:
-        yield f"Faults caused a change of leader in {_listed(changed)}."
-    if unchanged:
-        text = f"No failover was tested in {_listed(unchanged)}. {advice}"
-        yield Gap("undisturbed-leader", text, count=len(unchanged))
-
-
 def _listed(groups: Sequence[str]) -> str:
     return f"{'groups' if len(groups) > 1 else 'group'} {list_names(groups)}"
 
@@ -328,14 +312,11 @@ def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[Covera
     """Reports a long time without a successful write. If it was unintended and took most of the run, it is fatal."""
     begin, end = run.main
     outage = longest_gap([op for op in operations if op.invoke.time <= end and is_write(op)])
-    length_s = (min(outage.end, end) - outage.begin) / NS
-    main_s = (end - begin) / NS
+    length_s, main_s = (min(outage.end, end) - outage.begin) / NS, (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):
         return
     intended = run.simulated or (run.chosen_faults and not run.overloaded)
+    fatal = not intended and length_s >= max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s)
     text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {outage.begin / NS:.1f} s"
-    if intended or length_s < max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s):
-        yield Gap("outage", f"{text}.", harmless=True)
-        return
     remedy = "Repeat it on an idle machine." if run.overloaded else "Raise --time-limit and --nemesis-interval."
-    yield Gap("outage", f"{text}, so the run tested little. {remedy}", harmless=False)
+    yield Gap("outage", f"{text}, so the run tested little. {remedy}" if fatal else f"{text}.", harmless=not fatal)

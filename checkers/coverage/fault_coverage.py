@@ -114,15 +114,11 @@ def _describe_bypass(nemesis: Sequence[Event]) -> str | None:
     """Describes the first time that traffic bypassed a partition, which casts doubt on every partition of the run."""
     for event in nemesis:
         if isinstance(event.evidence, dict):
-            bypasses = _bypasses(event.evidence) or _bypasses(event.evidence.get("begin"))
-            if bypasses:
-                return str(bypasses[0])
+            for details in (event.evidence, event.evidence.get("begin")):
+                bypasses = details.get(BYPASS) if isinstance(details, dict) else None
+                if bypasses and isinstance(bypasses, list):
+                    return str(bypasses[0])
     return None
-
-
-def _bypasses(evidence: Any) -> list[Any]:
-    bypasses = evidence.get(BYPASS) if isinstance(evidence, dict) else None
-    return bypasses if isinstance(bypasses, list) else []
 
 
 def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[dict[str, Any]]:
@@ -147,9 +143,7 @@ def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[d
 def affected_traffic(evidence: Any) -> int | None:
     """Returns how much of the system's traffic a fault has met, or None if the evidence does not count it."""
     counts = evidence.get(AFFECTED) if isinstance(evidence, dict) else None
-    if not isinstance(counts, dict):
-        return None
-    return sum(count for count in counts.values() if isinstance(count, int))
+    return sum(count for count in counts.values() if isinstance(count, int)) if isinstance(counts, dict) else None
 
 
 def idle_faults(nemesis: Sequence[Event]) -> list[Event]:

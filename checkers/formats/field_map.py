@@ -65,6 +65,7 @@ ROLES: Final = {
 
 def normal_name(name: str) -> str:
     """Returns a field's name in snake case: startNs, START_NS and "Start (ns)" are all start_ns."""
+    # Split between a small letter and a capital. The last lookbehind keeps a unit whole, as in "start_mS".
     words = re.findall(r"[^\W_]+", re.sub(r"(?<=[a-z])(?=[A-Z])(?<![\W_][num])", "_", name))
     return "_".join(words).casefold().replace("\N{GREEK SMALL LETTER MU}", "u")
 

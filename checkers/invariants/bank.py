@@ -169,7 +169,12 @@ class _BankCheck:
             yield "not-balances", "not a number for every account", []
             return
 
-        reference, shown_by = self._reference_balances(read)
+        reference: Mapping[str, int] = balances
+        shown_by = []
+        if self._rules.initial is not None:
+            reference = self._rules.initial
+        elif self._first_read is not None:
+            reference, shown_by = self._first_read.value, [self._first_read]
         if differing_accounts := sorted(balances.keys() ^ reference.keys()):
             yield "other-accounts", f"missing or unexpected accounts: {listing(differing_accounts)}", shown_by
 
@@ -183,14 +188,6 @@ class _BankCheck:
         overdrawn = [account for account, balance in balances.items() if balance < 0]
         if overdrawn and not self._rules.negative_allowed:
             yield "negative-balance", f"below zero: {listing(overdrawn)}", []
-
-    def _reference_balances(self, read: Operation) -> tuple[Mapping[str, int], list[Operation]]:
-        """Returns the balances with which to compare a read, and the earlier read that showed them, if any."""
-        if self._rules.initial is not None:
-            return self._rules.initial, []
-        if self._first_read is not None:
-            return self._first_read.value, [self._first_read]
-        return read.value, []
 
     def _explain(self, read: Operation, settled: Balances, concurrent: Sequence[Operation]) -> None:
         """Searches for the concurrent and indeterminate transfers that account for a read's balances."""

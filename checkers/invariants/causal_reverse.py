@@ -12,7 +12,7 @@ For each read, it suffices to test the insert that was sent last among those tha
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from dataclasses import dataclass, field
 from itertools import repeat
 from typing import Any, Final
@@ -87,38 +87,19 @@ class _Inserts:
 # Sets, read whole.
 
 
-class _InsertOrder:
-    """The event indexes at which a set's inserts were sent and acknowledged, as arrays by id."""
-
-    def __init__(self, inserts: _Inserts, removed: Iterable[Hashable]) -> None:
-        self._sent_at = np.array([op.invoked for op in inserts.sent], dtype=np.int64)
-        self._acknowledged_at = np.array([op.returned if op else PENDING for op in inserts.acknowledged], np.int64)
-        removed_ids = [inserts.ids[element] for element in removed if element in inserts.ids]
-        self._acknowledged_at[removed_ids] = PENDING  # no read has to show these
-        self._sorted_acknowledgements = np.sort(self._acknowledged_at)
-
-    def last_sent(self, seen_ids: NDArray[np.int64]) -> int:
-        return int(seen_ids[np.argmax(self._sent_at[seen_ids])])
-
-    def oldest_missed(self, seen_ids: NDArray[np.int64], latest_id: int) -> int | None:
-        """Returns the oldest unseen insert that was acknowledged before `latest_id` was sent, if there is one."""
-        sent_at = self._sent_at[latest_id]
-        # Comparing counts first keeps the time for a correct read proportional to the size of that read.
-        required_count = np.searchsorted(self._sorted_acknowledgements, sent_at)
-        if np.count_nonzero(self._acknowledged_at[seen_ids] < sent_at) == required_count:
-            return None
-        required_ids = np.flatnonzero(self._acknowledged_at < sent_at)
-        missed_ids = np.setdiff1d(required_ids, seen_ids)
-        return int(missed_ids[np.argmin(self._acknowledged_at[missed_ids])])
-
-
 def _check_set(key: str | None, operations: Sequence[Operation], findings: Findings) -> int:
     """Reports the reversals in one set, and returns the number of reads that saw an insert."""
     inserts = _Inserts()
     for op in operations:
         if op.f in INSERTS:
             inserts.add(canonical(op.value), op)
-    order = _InsertOrder(inserts, removed={canonical(op.value) for op in operations if op.f == "remove"})
+    # The event indexes at which the inserts were sent and acknowledged, by id. No read has to show a removed element.
+    sent_at = np.array([op.invoked for op in inserts.sent], dtype=np.int64)
+    acknowledged_at = np.array([op.returned if op else PENDING for op in inserts.acknowledged], dtype=np.int64)
+    removed = {canonical(op.value) for op in operations if op.f == "remove"}
+    acknowledged_at[[inserts.ids[element] for element in removed if element in inserts.ids]] = PENDING
+    sorted_acknowledgements = np.sort(acknowledged_at)
+
     reads = [op for op in operations if op.f == "read" and op.outcome is EventType.OK and op.value is not None]
     checked = 0
     for read in reads:
@@ -127,9 +108,12 @@ def _check_set(key: str | None, operations: Sequence[Operation], findings: Findi
         seen_ids = _inserted_ids(inserts.ids, read.value)
         if len(seen_ids):
             checked += 1
-            latest = order.last_sent(seen_ids)
-            missed = order.oldest_missed(seen_ids, latest)
-            if missed is not None:
+            latest = int(seen_ids[np.argmax(sent_at[seen_ids])])
+            # Comparing counts first keeps the time for a correct read proportional to the size of that read.
+            required_count = np.searchsorted(sorted_acknowledgements, sent_at[latest])
+            if np.count_nonzero(acknowledged_at[seen_ids] < sent_at[latest]) < required_count:
+                missed_ids = np.setdiff1d(np.flatnonzero(acknowledged_at < sent_at[latest]), seen_ids)
+                missed = int(missed_ids[np.argmin(acknowledged_at[missed_ids])])
                 _report_reversal(findings, key, inserts, read, latest=latest, missed=missed)
     return checked
 

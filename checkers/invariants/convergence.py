@@ -7,7 +7,7 @@ reflect every update that was acknowledged before it began.
 from __future__ import annotations
 
 from bisect import bisect_left
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import accumulate
 from typing import Final
@@ -40,33 +40,30 @@ class ConvergentCounter:
     name: str = "convergent-counter"
 
     def check(self, recording: Recording, budget: Budget) -> Result:
-        findings = Findings()
-        checked = 0
-        unknown = None
+        findings, checked, unknown = Findings(), 0, None
         for operations in by_key(recording.history.operations).values():
             adds = [op for op in operations if op.f == "add" and op.outcome is not EventType.FAIL]
-            self._validate_adds(adds)
+            for add in adds:
+                if type(add.value) is not int or (self.grow_only and add.value < 0):
+                    hint = "a non-negative integer (see pn-counter)" if self.grow_only else "an integer"
+                    raise ModelMismatch(add.invoked, f"add needs {hint}, not {value(add.value)}")
             self._check_range(operations, adds, findings)
-            if final_reads := _final_reads(operations):
-                checked += len(final_reads)
-                for read, sums in self._wrong_reads(final_reads, adds, budget):
-                    _report_wrong_sum(findings, read, sums)
-            elif last_reads := _last_reads(operations):
-                checked += len(last_reads)
-                unconverged = [read for read, _ in self._wrong_reads(last_reads, adds, budget)]
-                if unconverged and any(map(is_final, operations)):
-                    unknown = "no final read succeeded, and the last reads before them had not converged"
-                elif unconverged:
-                    unknown = "the last reads had not converged, but none is marked as final (:final? true)"
-            else:
+            final_reads = _final_reads(operations)
+            reads = final_reads or _last_reads(operations)
+            checked += len(reads)
+            if not reads:
                 unknown = "no final read succeeded"
+            for read in reads:
+                sums = self._possible_sums(adds, read, budget)
+                if canonical(read.value) in sums:
+                    continue
+                if final_reads:
+                    _report_wrong_sum(findings, read, sums)
+                elif any(map(is_final, operations)):
+                    unknown = "no final read succeeded, and the last reads before them had not converged"
+                else:
+                    unknown = "the last reads had not converged, but none is marked as final (:final? true)"
         return findings.result(self.name, COUNTER_GUARANTEE, operations=checked, unknown=unknown)
-
-    def _validate_adds(self, adds: Sequence[Operation]) -> None:
-        for add in adds:
-            if type(add.value) is not int or (self.grow_only and add.value < 0):
-                hint = "a non-negative integer (see pn-counter)" if self.grow_only else "an integer"
-                raise ModelMismatch(add.invoked, f"add needs {hint}, not {value(add.value)}")
 
     def _check_range(self, operations: Sequence[Operation], adds: Sequence[Operation], findings: Findings) -> None:
         """Reports ordinary reads that no amount of staleness explains. A replica may not have its initial value yet."""
@@ -84,15 +81,6 @@ class ConvergentCounter:
                 allowed = f"{lowest[count]} to {highest[count]}"
                 text = f"process {read.process} read {value(read.value)}, but the adds by then allow only {allowed}"
                 findings.report("impossible-value", text, read, key=read.key)
-
-    def _wrong_reads(
-        self, reads: Sequence[Operation], adds: Sequence[Operation], budget: Budget
-    ) -> Iterator[tuple[Operation, set[int]]]:
-        """Yields each read that has not converged, with the values that it should have returned."""
-        for read in reads:
-            sums = self._possible_sums(adds, read, budget)
-            if canonical(read.value) not in sums:
-                yield read, sums
 
     def _possible_sums(self, adds: Sequence[Operation], read: Operation, budget: Budget) -> set[int]:
         """Returns the values that a final read may see. An add that overlaps it may or may not be included."""

@@ -124,18 +124,15 @@ class _Requests:
 
     def _check_losses(self, observations: SetObservations, outcomes: Outcomes, healed_index: int) -> None:
         """Reports the requests that disappeared for good, unless only stale reads can have missed them."""
-        fresh_read = self._last_fresh_read(healed_index)
+        reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
+        fresh_reads = (op for op in reads if op.invoke.read not in WEAK or op.invoked > healed_index)
+        last_fresh_read = max((op.invoked for op in fresh_reads), default=-1)
         # These arrays have one entry for each of the `requests`.
         requests = list(observations.numbers)
-        took_effect_before = observations.known < fresh_read
-        unseen_since = observations.last_seen < fresh_read
+        took_effect_before = observations.known < last_fresh_read
+        unseen_since = observations.last_seen < last_fresh_read
         for position in np.flatnonzero(outcomes.lost & took_effect_before & unseen_since).tolist():
             self._report_lost(self._attempts[requests[position]], int(observations.last_missing[position]))
-
-    def _last_fresh_read(self, healed_index: int) -> int:
-        """Returns the invocation index of the last read that has no excuse for being stale, or -1."""
-        reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
-        return max((op.invoked for op in reads if op.invoke.read not in WEAK or op.invoked > healed_index), default=-1)
 
     def _count(self, observations: SetObservations, stale: int) -> None:
         self._tally["requests"] += len(self._attempts)

@@ -4,8 +4,9 @@ A fault removes the leader if it takes away the leader's quorum, while some othe
 majority of the replicas, and of each *supporting tier*: a service such as a lock server, whose nodes never lead. The
 status polls identify the leader. In a sharded system, each replication group is measured by the writes to its own keys.
 
-The time at which a real fault took effect is known only as an interval. A failover is measured from the start of that
-interval, but only writes that were invoked after its end count. The result is thus an upper bound.
+The fault takes effect between `start_ns` and `confirmed_ns`, and a new leader is elected between the polls at
+`after_ns` and `seen_ns`. The failover lasts from `start_ns` until the first acknowledgement, from `after_ns` on, of a
+write that was sent after `confirmed_ns`. The result is thus an upper bound.
 """
 
 from __future__ import annotations
@@ -110,7 +111,7 @@ class _Group:
     ) -> None:
         self._leaders = leaders
         self._is_shard = leaders.name != _UNSHARDED
-        self._replicas = {poll["node"] for poll in polls if poll.get("tier", "") == ""}
+        self._replicas = {poll["node"] for poll in polls if poll.get("tier", "") == ""}  # replicas name no tier
         self._supporting_tiers = supporting_tiers
         self._all_tiers = [self._replicas, *supporting_tiers]
         self._last_poll_ns: int = polls[-1]["time"] if polls else 0
@@ -129,14 +130,16 @@ class _Group:
         if not self._can_elect(outage, election) or self._stays_leader(leader.node, outage, election):
             return None
 
-        end_ns = None  # the failover may never complete
+        first_write_ns = None  # the failover may never complete
         if election is not None:
-            end_ns = self._first_write_ns(outage, election, leader.node)
-            if self._is_shard and not was_in_demand(self._writes, election.seen_ns, end_ns or self._last_poll_ns):
+            first_write_ns = self._first_write_ns(outage, election, leader.node)
+            if self._is_shard and not was_in_demand(
+                self._writes, election.seen_ns, first_write_ns or self._last_poll_ns
+            ):
                 return None  # clients were busy with other groups
-        if any_overlaps(load_pauses, outage.start_ns, inf if end_ns is None else end_ns):
+        if any_overlaps(load_pauses, outage.start_ns, inf if first_write_ns is None else first_write_ns):
             return None
-        return _row(self._leaders.name, outage, leader.node, end_ns)
+        return _row(self._leaders.name, outage, leader.node, first_write_ns)
 
     def _loses_quorum(self, leader: str, outage: _Outage) -> bool:
         if any(fault.effects & OPAQUE for fault in outage.all_active):
@@ -183,14 +186,14 @@ class _Group:
         return None
 
 
-def _row(group: str, outage: _Outage, leader: str, end_ns: int | None) -> dict[str, Any]:
+def _row(group: str, outage: _Outage, leader: str, first_write_ns: int | None) -> dict[str, Any]:
     row: dict[str, Any] = {
         "fault": outage.fault.id,
         "kind": outage.fault.kind,
         "leader": leader,
         "began_s": round(outage.start_ns / NS, 3),
-        "failover_ms": None if end_ns is None else round((end_ns - outage.start_ns) / 1e6, 1),
-        "meanwhile": [fault.id for fault in outage.later if end_ns is None or fault.from_ns < end_ns],
+        "failover_ms": None if first_write_ns is None else round((first_write_ns - outage.start_ns) / 1e6, 1),
+        "meanwhile": [fault.id for fault in outage.later if first_write_ns is None or fault.from_ns < first_write_ns],
     }
     if group != _UNSHARDED:
         row["group"] = group

@@ -58,7 +58,9 @@ def check_final_recovery(
         return None
     anomalies: list[Anomaly] = []
     if max_recovery_s is not None:
-        anomalies += _check_user_limit(recording, healed, max_recovery_s)
+        end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
+        anomalies += _find_leaderless_groups(recording, max_recovery_s, start=healed, end_ns=end_ns, unpolled_s=0)
+        anomalies += _find_several_leaders(recording, max_recovery_s, start=healed, end_ns=end_ns)
     is_cluster_reported = any(anomaly.kind == NO_RECOVERY for anomaly in anomalies)
     if run.recovery is not None and not is_cluster_reported:
         anomalies += _check_system_limit(recording, run, healed, crashed)
@@ -69,12 +71,6 @@ def check_final_recovery(
         return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=reason)
     promise = "The cluster and each of its nodes serve again after all faults are healed."
     return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=anomalies, details={"promise": promise})
-
-
-def _check_user_limit(recording: Recording, healed: Event, limit_s: float) -> Iterator[Anomaly]:
-    restart_ns = next((event.time for event in recording.history.nemesis if event.f == FINAL_RESTART), inf)
-    yield from _find_leaderless_groups(recording, limit_s, start=healed, end_ns=restart_ns, unpolled_s=0)
-    yield from _find_several_leaders(recording, min(limit_s, SEVERAL_LEADERS_S), start=healed, end_ns=restart_ns)
 
 
 def _check_system_limit(
@@ -122,16 +118,21 @@ def _find_leaderless_groups(
         leaderless_polls = [poll for poll in polls if start.time < poll["time"] < recovered_ns]
         if not leaderless_polls:
             continue
-        leaderless_s = (leaderless_polls[-1]["time"] - start.time) / NS
-        if recovered_ns == inf:
-            leaderless_s += unpolled_s
+        until_ns = leaderless_polls[-1]["time"]
+        polled_s = (until_ns - start.time) / NS
+        leaderless_s = polled_s + unpolled_s if recovered_ns == inf else polled_s
         if leaderless_s <= limit_s:
             continue
         operations = recording.history.operations
         if group != _UNSHARDED:
             operations = operations_by_group(operations, all_polls).get(group, ())
         if not _requests_prove_quorum(operations, start.time, min(recovered_ns, end_ns)):
-            yield _leaderless_anomaly(group, start, leaderless_polls, limit_s)
+            occasion = "all faults were healed" if start.f == HEAL else "the final restart"
+            text = (
+                f"no node{_in_group(group)} led or served in the {max(polled_s, limit_s):.0f} s after {occasion} at "
+                f"{start.time / NS:.1f} s: {_describe_roles(leaderless_polls)}; the limit is {limit_s:g} s"
+            )
+            yield Anomaly(kind=NO_RECOVERY, text=text, details={"time": start.time, "until": until_ns})
 
 
 def _split_by_group(polls: Polls) -> Mapping[str, Polls]:
@@ -144,23 +145,12 @@ def _requests_prove_quorum(operations: Sequence[Operation], begin_ns: int, end_n
     return any(is_write(op) or op.invoke.read in (None, "linearizable") for op in served)
 
 
-def _leaderless_anomaly(group: str, start: Event, polls: Polls, limit_s: float) -> Anomaly:
-    until_ns = polls[-1]["time"]
-    length_s = max((until_ns - start.time) / NS, limit_s)
-    occasion = "all faults were healed" if start.f == HEAL else "the final restart"
-    text = (
-        f"no node{_in_group(group)} led or served in the {length_s:.0f} s after {occasion} at "
-        f"{start.time / NS:.1f} s: {_describe_roles(polls)}; the limit is {limit_s:g} s"
-    )
-    return Anomaly(kind=NO_RECOVERY, text=text, details={"time": start.time, "until": until_ns})
-
-
 def _find_several_leaders(recording: Recording, limit_s: float, *, start: Event, end_ns: float) -> Iterator[Anomaly]:
     all_polls = [poll for poll in recording.statuses if poll["time"] < end_ns]
     groups = polled_groups(all_polls, recording.history.nemesis)
     for group, polls in _split_by_group(all_polls).items():
         later_polls = [poll for poll in polls if poll["time"] > start.time]
-        leaders = _lasting_leaders(later_polls, limit_s)
+        leaders = _lasting_leaders(later_polls, min(limit_s, SEVERAL_LEADERS_S))
         if len(groups[group].usual_leaders) == 1 and len(leaders) > 1:
             length_s = (later_polls[-1]["time"] - start.time) / NS
             text = (

@@ -43,21 +43,17 @@ class KafkaFromFile(LogOffsets):
         if result.verdict is not Verdict.INVALID or "subscribe" not in recording.history.functions:
             return result
         lenient = LogOffsets.check(replace(self, rebalances=True), recording, budget)
-        if lenient.verdict is Verdict.INVALID:
-            return lenient
-        [unknown] = withhold([lenient], REBALANCING)
-        return unknown
+        return lenient if lenient.verdict is Verdict.INVALID else withhold([lenient], REBALANCING)[0]
 
     def logs(self, history: History, findings: Findings) -> Iterator[Log]:
         reader = _Reader(findings, self.rebalances)
         consumers: dict[int, _Consumer] = defaultdict(_Consumer)
         # A file with one row per operation may omit the clients. Then no position carries over to the next poll.
-        is_anonymous = "start" in history.mapping and "process" not in history.mapping
+        names_clients = "process" in history.mapping or "start" not in history.mapping
         for index in range(len(history.operations)):  # iterating would keep all operations in memory
             op = history.operations[index]
             client = history.clients.get(op.process, op.process)
-            consumer = _Consumer() if is_anonymous else consumers[client]
-            reader.add(op, consumer)
+            reader.add(op, consumers[client] if names_clients else _Consumer())
         return iter(reader.logs.values())
 
 
@@ -67,15 +63,6 @@ class _Consumer:
         """The offset from which it polls next, for the keys where that is known."""
         self.shares_group = False
         """True if another consumer has been subscribed at the same time as this one."""
-
-    def assign(self, op: Operation) -> None:
-        """Applies a successful assign or subscribe. A key that stays assigned keeps its position, unless `op` seeks."""
-        keys: list[str | None] = [*map(str, op.value)] if isinstance(op.value, list) else [op.key]
-        seek_offset = op.invoke.log_index if op.log_index is None else op.log_index
-        if seek_offset is None:
-            self.positions = {key: offset for key, offset in self.positions.items() if key in keys}
-        else:
-            self.positions = dict.fromkeys(keys, seek_offset)
 
 
 class _Reader:
@@ -87,24 +74,15 @@ class _Reader:
         self.logs: dict[str | None, Log] = {}
 
     def add(self, op: Operation, consumer: _Consumer) -> None:
-        match op.f:
-            case "send":
-                self._read_send(op)
-            case "poll":
-                self._read_poll(op, consumer)
-            case "assign" | "subscribe" if op.outcome is _OK:
-                consumer.assign(op)
-                self._update_subscribers(op, consumer)
-            case "assign" | "subscribe" if op.outcome is _FAIL:
-                pass
-            case "assign" | "subscribe" | "crash":
-                consumer.positions.clear()
-                self._update_subscribers(op, consumer)
-            case "commit-offset" | "fetch-offset":
-                is_valid = is_integer(op.value) or (op.f == "fetch-offset" and op.value is None)
-                if op.outcome is not _FAIL and not is_valid:
-                    raise ModelMismatch(op.invoked, f"the value of a {op.f} must be an offset")
-                self._log(op.key).add_commit_or_fetch(op)
+        if op.f in ("send", "poll"):
+            self._add_messages(op, consumer)
+        elif op.f in ("assign", "subscribe", "crash"):
+            self._reassign(op, consumer)
+        elif op.f in ("commit-offset", "fetch-offset"):
+            found_no_commit = op.f == "fetch-offset" and op.value is None
+            if op.outcome is not _FAIL and not is_integer(op.value) and not found_no_commit:
+                raise ModelMismatch(op.invoked, f"the value of a {op.f} must be an offset")
+            self._log(op.key).add_commit_or_fetch(op)
 
     def _log(self, key: Any) -> Log:
         name = None if key is None else str(key)
@@ -112,7 +90,17 @@ class _Reader:
             self.logs[name] = Log(name, self._findings, deduplicates=False)
         return self.logs[name]
 
-    def _update_subscribers(self, op: Operation, consumer: _Consumer) -> None:
+    def _reassign(self, op: Operation, consumer: _Consumer) -> None:
+        """Updates a consumer's keys and positions after an assign, a subscribe or a crash."""
+        if op.outcome is _FAIL and op.f != "crash":
+            return
+        keys: list[str | None] = []
+        if op.outcome is _OK and op.f != "crash":
+            keys = [*map(str, op.value)] if isinstance(op.value, list) else [op.key]
+        consumer.positions = {key: offset for key, offset in consumer.positions.items() if key in keys}
+        start = op.invoke.log_index if op.log_index is None else op.log_index  # the offset of a seek, if any
+        if start is not None:
+            consumer.positions = dict.fromkeys(keys, start)
         self._subscribers.discard(consumer)
         consumer.shares_group = False
         if op.f == "subscribe":
@@ -121,40 +109,43 @@ class _Reader:
                 for subscriber in self._subscribers:
                     subscriber.shares_group = True
 
-    def _read_send(self, op: Operation) -> None:
-        if not has_log_steps(op.value):
-            self._log(op.key).add_send(op, op.invoke.value, _plain_send_offset(op))
-            return
-        for step in op.value:
-            match step:
-                case ["send", key, [int() | None as offset, message]] if op.outcome is _OK:
-                    self._log(key).add_send(op, message, offset)
-                case ["send", key, message] if op.outcome is not _OK:
-                    self._log(key).add_send(op, message, None)
-                case _:
-                    raise ModelMismatch(op.invoked, f"{_STEPS}; transactions are not supported")
-
-    def _read_poll(self, op: Operation, consumer: _Consumer) -> None:
-        may_be_rebalanced = self._rebalances and consumer.shares_group
-        if op.outcome is not _OK or may_be_rebalanced:
-            consumer.positions.clear()
+    def _add_messages(self, op: Operation, consumer: _Consumer) -> None:
+        """Adds a send or a poll in either layout."""
         steps = op.value
-        if op.outcome is EventType.INFO and op.completion:  # it may have received messages before it timed out
-            steps = op.completion.value
-        if not has_log_steps(steps):
-            self._read_plain_poll(op, consumer)
-            return
-        for step in steps:
-            match step:
-                case ["poll", dict(polled)] if all(map(are_offset_records, polled.values())):
-                    for key, records in polled.items():
-                        self._add_records(op, consumer, key, records)
-                case ["poll"] | ["poll", None]:
-                    pass
-                case _:
-                    raise ModelMismatch(op.invoked, f"{_STEPS}; transactions are not supported")
+        if op.f == "poll":
+            if op.outcome is not _OK or (self._rebalances and consumer.shares_group):
+                consumer.positions.clear()
+            if op.outcome is EventType.INFO and op.completion:  # it may have received messages before it timed out
+                steps = op.completion.value
+        if has_log_steps(steps):
+            for step in steps:
+                self._add_step(op, consumer, step)
+        elif op.f == "send":
+            self._add_plain_send(op)
+        else:
+            self._add_plain_poll(op, consumer)
 
-    def _read_plain_poll(self, op: Operation, consumer: _Consumer) -> None:
+    def _add_step(self, op: Operation, consumer: _Consumer, step: Any) -> None:
+        match op.f, step:
+            case "send", ["send", key, [int() | None as offset, message]] if op.outcome is _OK:
+                self._log(key).add_send(op, message, offset)
+            case "send", ["send", key, message] if op.outcome is not _OK:
+                self._log(key).add_send(op, message, None)
+            case "poll", ["poll", dict(polled)] if all(map(are_offset_records, polled.values())):
+                for key, records in polled.items():
+                    self._add_poll(op, consumer, key, records)
+            case "poll", ["poll"] | ["poll", None]:
+                pass
+            case _:
+                raise ModelMismatch(op.invoked, f"{_STEPS}; transactions are not supported")
+
+    def _add_plain_send(self, op: Operation) -> None:
+        offset = _offset_field(op)
+        if offset is None and is_integer(op.value) and op.value != op.invoke.value:  # the result is the offset
+            offset = op.value
+        self._log(op.key).add_send(op, op.invoke.value, offset)
+
+    def _add_plain_poll(self, op: Operation, consumer: _Consumer) -> None:
         """Adds a poll that returns a list of [offset, message] records, or one message with an offset field."""
         offset = _offset_field(op)
         result = op.completion.value if op.completion and op.outcome is _OK else None
@@ -171,20 +162,12 @@ class _Reader:
             raise ModelMismatch(op.invoked, "the poll's message has no offset: name its field with --map offset=FIELD")
         if start is not None:
             consumer.positions[op.key] = start
-        self._add_records(op, consumer, op.key, records)
+        self._add_poll(op, consumer, op.key, records)
 
-    def _add_records(
-        self, op: Operation, consumer: _Consumer, key: str | None, records: Sequence[Sequence[Any]]
-    ) -> None:
+    def _add_poll(self, op: Operation, consumer: _Consumer, key: str | None, records: Sequence[Sequence[Any]]) -> None:
         self._log(key).add_poll(op, consumer.positions.get(key), records)
         if records:
             consumer.positions[key] = records[-1][0] + 1
-
-
-def _plain_send_offset(op: Operation) -> int | None:
-    offset = _offset_field(op)
-    result_is_offset = is_integer(op.value) and op.value != op.invoke.value
-    return op.value if offset is None and result_is_offset else offset
 
 
 def _offset_field(op: Operation) -> int | None:

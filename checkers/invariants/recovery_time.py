@@ -65,11 +65,6 @@ class _Responses:
     def count_in_second_after(self, event: Event) -> int:
         return int(np.searchsorted(self.times, event.time + NS) - np.searchsorted(self._indexes, event.index))
 
-    def starting_a_second_with(self, min_count: float) -> _Responses:
-        """Returns each response that begins a second with at least this many responses."""
-        counts = np.searchsorted(self.times, self.times + NS) - np.arange(len(self.times))
-        return self.where(counts >= min_count)
-
 
 class Recovery:
     """Computes recovery times from all operations of a run."""
@@ -91,7 +86,9 @@ class Recovery:
         self._write_responses = self._responses.where([is_write(op) for op in served])
         self.normal = self._baseline_rate(operations, nemesis)
         """The median operations served per fault-free second, or None if there is no such second."""
-        self._starts_of_normal_seconds = self._responses.starting_a_second_with(NORMAL_SHARE * (self.normal or 0))
+        times = self._responses.times
+        in_next_second = np.searchsorted(times, times + NS) - np.arange(len(times))
+        self._starts_of_normal_seconds = self._responses.where(in_next_second >= NORMAL_SHARE * (self.normal or 0))
 
     def _baseline_rate(self, operations: Sequence[Operation], nemesis: Sequence[Event]) -> float | None:
         """Returns the median throughput of the fault-free seconds before the final heal."""
@@ -115,6 +112,9 @@ class Recovery:
         response_delay_ns = self._responses.delay_after(healed)
         write_delay_ns = self._write_responses.delay_after(healed)
         recovered_ns = healed.time + max(response_delay_ns or 0, write_delay_ns or 0)
+        meanwhile = [each.id for each in self.faults if each.from_ns <= recovered_ns and each.until_ns > healed.time]
+        if any_overlaps(self._periods_without_load, healed.time, recovered_ns):
+            meanwhile.append(PAUSED_LOAD)
         return {
             "fault": fault.id,
             "kind": fault.kind,
@@ -122,7 +122,7 @@ class Recovery:
             "first_ok_ms": self._ms_unless_paused(healed, response_delay_ns),
             "first_write_ms": self._ms_unless_paused(healed, write_delay_ns),
             "normal_ms": self._ms_unless_paused(healed, self._delay_until_normal(healed)),
-            "meanwhile": self._disturbances(healed.time, recovered_ns),
+            "meanwhile": meanwhile,
         }
 
     def _delay_until_normal(self, healed: Event) -> int | None:
@@ -137,13 +137,6 @@ class Recovery:
             return None
         was_paused = delay_ns != 0 and any_overlaps(self._periods_without_load, healed.time, healed.time + delay_ns)
         return None if was_paused else round(delay_ns / 1e6, 1)
-
-    def _disturbances(self, healed_ns: int, recovered_ns: int) -> list[str]:
-        """Returns the ids of the faults that were active during a recovery, and PAUSED_LOAD if that applies."""
-        names = [fault.id for fault in self.faults if fault.from_ns <= recovered_ns and fault.until_ns > healed_ns]
-        if any_overlaps(self._periods_without_load, healed_ns, recovered_ns):
-            names.append(PAUSED_LOAD)
-        return names
 
 
 def _per_second(times: Times, seconds: int) -> Times:

@@ -65,14 +65,6 @@ class Queue:
     confirmed_until: int = PENDING
     """Only the elements whose enqueue returned before this event can be lost. Later ones may still be on some node."""
 
-    @property
-    def enqueue_count(self) -> int:
-        return sum(map(len, self.enqueues.values()))
-
-    @property
-    def delivery_count(self) -> int:
-        return sum(map(len, self.taken.values()))
-
     def times_dequeued(self, element: Hashable) -> int:
         if element in self.taken:
             return len(self.taken[element])
@@ -144,8 +136,9 @@ class TotalQueue:
             if self.at_least_once:  # a dequeue may find nothing while elements are only hidden
                 confirmed_until = _confirmed_until(queue, operations, nodes)
                 queue = replace(queue, empty=self._drains(queue, operations[-1]), confirmed_until=confirmed_until)
-            checked += queue.enqueue_count + queue.delivery_count
-            redelivered += queue.delivery_count - len(queue.taken)
+            deliveries = sum(map(len, queue.taken.values()))
+            checked += sum(map(len, queue.enqueues.values())) + deliveries
+            redelivered += deliveries - len(queue.taken)
             _check_dequeues(key, queue, findings, allow_duplicates=self.at_least_once)
             undelivered = _classify_undelivered(queue)
             tally.add(queue, undelivered)

@@ -58,6 +58,8 @@ EFFORTS: Final = (Effort(32, 1, 0), Effort(128, 4, 1), Effort(1024, 32, 3), EXAC
 
 
 class Configuration(NamedTuple):
+    """`_Expansion` unpacks and rebuilds these by position, because `_replace` is slow."""
+
     value: int
     done: int
     """The bit set of the open certain actions that have been linearized."""
@@ -154,7 +156,10 @@ class _Sweep:
         while max_cost < sum(event.supply):
             max_cost += 1 + (max_cost - min_cost) // 3  # grows slowly at first, and then geometrically
             del self.frontiers[first + 1 :]
-            if all(self._advance(again, max_cost) for again in range(first, position + 1)):
+            for again in range(first, position + 1):
+                if not self._advance(again, max_cost):
+                    break
+            else:
                 return True
         return False
 
@@ -164,8 +169,8 @@ class _Sweep:
         candidates = _Expansion(self._timeline, position, max_cost, self._work).after_return(self.frontiers[-1])
         if not candidates:
             return False
-        frontier = _prune(candidates, self._timeline.returns[position], self._effort)
-        self._exceeded_width |= len(frontier) > self._effort.width
+        frontier, exceeded_width = _prune(candidates, self._timeline.returns[position], self._effort)
+        self._exceeded_width |= exceeded_width
         self.frontiers.append(frontier)
         return True
 
@@ -279,10 +284,10 @@ def _suffix_sums(numbers: Sequence[int]) -> list[int]:
     return list(accumulate(reversed(numbers)))[::-1]
 
 
-def _prune(candidates: list[Configuration], event: Return, effort: Effort) -> list[Configuration]:
-    """Drops dominated configurations, and keeps the cheapest of the rest. It stops once they exceed the width."""
+def _prune(candidates: list[Configuration], event: Return, effort: Effort) -> tuple[list[Configuration], bool]:
+    """Returns the cheapest undominated configurations, and whether it stopped because they exceeded the width."""
     if len(candidates) == 1:
-        return candidates
+        return candidates, False
     reads = sum(bit for bit, _ in event.reads)
 
     def dominant_first(candidate: Configuration) -> tuple[int, int, float]:
@@ -300,8 +305,8 @@ def _prune(candidates: list[Configuration], event: Return, effort: Effort) -> li
             same_value.append(candidate)
             frontier.append(candidate)
         if len(frontier) > effort.width:
-            break
-    return frontier
+            return frontier, True
+    return frontier, False
 
 
 def _restrictions(configuration: Configuration, reads: int) -> int:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain, count
 from struct import Struct
-from typing import Any, Final, NamedTuple, overload
+from typing import Any, Final, overload
 
 import msgspec
 import numpy as np
@@ -243,14 +243,14 @@ class LazyEvents(Sequence[Event]):
 
         Returns None if a line is blank or out of sequence, and raises if one is malformed.
         """
-        chunks = list(_chunks(data, end))
-        line_starts = np.concatenate([[0], *(chunk.line_ends for chunk in chunks)])
-        length = len(line_starts) - 1
-        lazy = cls(data, line_starts, EventColumns(length))
+        chunks = [(begin, memoryview(data)[begin:stop]) for begin, stop in _chunks(data, end)]
+        line_ends = [begin + _line_ends(chunk) for begin, chunk in chunks]
+        length = sum(map(len, line_ends))
+        lazy = cls(data, np.concatenate([[0], *line_ends]), EventColumns(length))
         row = 0
-        for chunk in chunks:
-            events = lazy._decode_chunk(chunk.content)
-            if len(events) != len(chunk.line_ends):  # the decoder skips blank lines
+        for (_, chunk), lines in zip(chunks, line_ends, strict=True):
+            events = lazy._decode_chunk(chunk)
+            if len(events) != len(lines):  # the decoder skips blank lines
                 return None
             lazy.columns.put(row, events)
             lazy._forget_bulky_values(row, row + len(events))
@@ -329,18 +329,11 @@ def _line_ends(chunk: memoryview) -> Column:
     return np.append(newlines + 1, len(chunk))
 
 
-class _Chunk(NamedTuple):
-    content: memoryview
-    line_ends: Column
-    """The offset in the whole file after each line of the chunk."""
-
-
-def _chunks(data: bytes, end: int) -> Iterator[_Chunk]:
-    """Splits the data before `end` into whole lines of about CHUNK_BYTES in total."""
+def _chunks(data: bytes, end: int) -> Iterator[tuple[int, int]]:
+    """Yields byte ranges of about CHUNK_BYTES that end at line boundaries."""
     begin = 0
     while begin < end:
         newline = data.find(b"\n", begin + CHUNK_BYTES, end)
         stop = end if newline < 0 else newline + 1
-        content = memoryview(data)[begin:stop]
-        yield _Chunk(content, begin + _line_ends(content))
+        yield begin, stop
         begin = stop

@@ -86,10 +86,6 @@ class _Match:
     def error(self) -> str:
         return self.crash.error if self.crash else self.line
 
-    @property
-    def last_line(self) -> int:
-        return self.number + self.crash.lines - 1 if self.crash else self.number
-
 
 @dataclass(frozen=True)
 class NodeLogs:
@@ -166,12 +162,13 @@ class NodeLogs:
                 continue  # the line belongs to the previous error's stack trace
 
             match = _Match(number, line, pattern_name, is_failure, parse_crash(lines[number - 1 : number + MAX_LINES]))
-            previous_end = max(previous_end, match.last_line)
+            last_line = number + match.crash.lines - 1 if match.crash else number
+            previous_end = max(previous_end, last_line)
             previous_is_failure = is_failure
             if any(pattern.search(line) or pattern.search(match.error) for pattern in ignored):
                 continue
-            if effects & _FAILS_IO and _is_io_warning(match):  # drop the injected error, and the abort that follows it
-                previous_end = max(previous_end, number + _ABORT_LINES)
+            if effects & _FAILS_IO and not is_failure and _IO_ERROR.search(f"{line} {match.error}"):
+                previous_end = max(previous_end, number + _ABORT_LINES)  # drop the injected error and the abort
             else:
                 yield match
 
@@ -189,10 +186,6 @@ def _candidates(log: str, lines: Sequence[str], patterns: Iterable[re.Pattern[st
         if pattern.pattern not in PATTERNS.values():  # a custom pattern has no keyword, so try it on every line
             numbers.update(number for number, line in enumerate(lines, start=1) if pattern.search(line))
     return sorted(numbers)
-
-
-def _is_io_warning(match: _Match) -> bool:
-    return not match.is_failure and bool(_IO_ERROR.search(f"{match.line} {match.error}"))
 
 
 def _anomaly(node: str, match: _Match) -> Anomaly:

@@ -105,17 +105,15 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
         return last_crash(lines, gave_up=bool(self.code) and not self.signalled)
 
     def describe(self, circumstance: str = "", log: Sequence[str] = ()) -> str:
-        """Returns a text such as "at 3.000 s: n1 exited with code 1. It logged: ..."."""
-        return f"at {max(self.time, 0) / 1e9:.3f} s: {self.node} {self.how}{circumstance}. {self._quote_log(log)}"
-
-    def _quote_log(self, log: Sequence[str]) -> str:
-        if crash := self.crash(log):
-            where = f" (at {crash.location})" if crash.location else ""
-            return f"It logged: {bounded(crash.error.strip())}{where}"
+        """Returns a sentence with the time, the exit code or signal, and the reason or else the end of the log."""
         lines = [line.strip() for line in self.log if line.strip()][-QUOTED_LINES:]
         while len(lines) > 1 and sum(map(len, lines)) > QUOTED_CHARACTERS:
             del lines[0]
-        return f"Its log ends with: {bounded(' / '.join(lines))}" if lines else "Its log is empty."
+        tail = f"Its log ends with: {bounded(' / '.join(lines))}" if lines else "Its log is empty."
+        if (crash := self.crash(log)) is not None:
+            where = f" (at {crash.location})" if crash.location else ""
+            tail = f"It logged: {bounded(crash.error.strip())}{where}"
+        return f"at {max(self.time, 0) / 1e9:.3f} s: {self.node} {self.how}{circumstance}. {tail}"
 
 
 @dataclass
@@ -129,7 +127,8 @@ class Downtime:
     """When its healing began, if it has. From then on, the fault kills nothing more."""
     end: int | None = None
     """When its healing succeeded, if it has."""
-    heal_failed: bool = False
+    stayed_down: bool = False
+    """True if an attempt to bring the servers back failed."""
     graceful: bool = False
     """True if it asked the servers to stop, rather than killing them."""
     kills_child: bool = False
@@ -157,7 +156,7 @@ class Downtime:
         """Returns whether this fault accounts for an exit that it covers. The first case that applies decides."""
         if exited.code in (None, KILLED):
             return True
-        if self.heal_failed and self.was_disk_repaired_at_start(exited):  # a server must start on a healthy disk
+        if self.stayed_down and self.was_disk_repaired_at_start(exited):  # a server must start on a healthy disk
             return False
         if self.effects & MAKES_SERVERS_QUIT:
             return True
@@ -204,9 +203,9 @@ def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
         end = None
     elif final_heal_failed and effects.isdisjoint(MAKES_SERVERS_QUIT):
         # A kill failed, and so did the final heal. The server may have been exiting at every start, so that there was
-        # nothing to kill. A healing that begins at once and fails makes those exits crashes.
+        # nothing to kill. The fault therefore excuses no process that started after the request.
         return Downtime(
-            targets, effects, request.time, healing=request.time, end=injection_result.time, heal_failed=True
+            targets, effects, request.time, healing=request.time, end=injection_result.time, stayed_down=True
         )
     else:  # the harness undoes a failed injection at once
         end = None if heal_failed else injection_result.time
@@ -216,7 +215,7 @@ def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
         request.time,
         healing=heals[0].time if heals else None,
         end=end,
-        heal_failed=heal_failed,
+        stayed_down=heal_failed,
         graceful=any(map(_is_graceful_stop, fault.recorded)),
         kills_child=bool(fault.details.get(CHILD)),
         undeclared_kind=fault.kind if declared_effects(request) is None else None,
@@ -231,27 +230,21 @@ def _final_downtime(request: Event, latest: Event) -> Downtime:
         request.time,
         healing=request.time,
         end=latest.time if latest.type is EventType.OK else None,
-        heal_failed=latest.type is EventType.FAIL,
+        stayed_down=latest.type is EventType.FAIL,
         graceful=_is_graceful_stop(latest),
     )
 
 
 def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
-    """Returns whether a server exited by itself. The first case that applies decides."""
-    if exited.expected:
-        return False
+    """Returns True unless the exit is by design, was caused by a fault, or is a failed start that was retried."""
     covering = [period for period in periods if period.covers(exited)]
-    if not covering:
-        return True
-    never_came_back = any(period.heal_failed for period in covering)
-    for period in covering:
-        # Whichever fault's healing failed, a disk that had been repaired is no excuse for staying down.
-        if never_came_back and period.was_disk_repaired_at_start(exited):
-            continue
-        if period.caused(exited):
-            return False
+    stayed_down = any(period.stayed_down for period in covering)
+    causes = [period for period in covering if period.caused(exited)]
+    if stayed_down:  # whichever fault's healing failed, a disk that had been repaired is no excuse
+        causes = [period for period in causes if not period.was_disk_repaired_at_start(exited)]
     # A server may need several attempts to start, for example until a peer is back, but it must not die of a signal.
-    return never_came_back or exited.signalled
+    is_retried_start = bool(covering) and not stayed_down and not exited.signalled
+    return not (exited.expected or causes or is_retried_start)
 
 
 def _split_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
@@ -291,16 +284,20 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     events = list(nemesis)
     periods = downtimes(events)
     warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
-    anomalies = []
-    unknown_reason = None
-    for exited, log, lines_before in _split_logs(sorted(exits, key=attrgetter("time")), logs or {}):
-        if not is_crash(exited, periods):
-            for subject, warning in _exit_warnings(exited, periods, log).items():
-                warnings.setdefault(subject, warning)
-        elif any(_DISK_FULL in line.lower() for line in exited.log):
-            unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
-        else:
-            anomalies.append(_anomaly(exited, events, log, lines_before))
+    anomalies, unknown_reason = [], None
+    for exited, log, lines_before in _split_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
+        causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
+        if is_crash(exited, periods):
+            if any(_DISK_FULL in line.lower() for line in exited.log):
+                unknown_reason = f"a disk is full, which no fault caused: {exited.describe()}"
+            else:
+                anomalies.append(_anomaly(exited, events, log, lines_before))
+        elif not causes:
+            warnings.setdefault(exited.node, f"{_why_no_crash(exited)} {exited.describe(log=log)}")
+        elif all(cause.undeclared_kind for cause in causes):
+            kind = str(causes[0].undeclared_kind)
+            text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
+            warnings.setdefault(kind, f"{text} {declaration_advice(kind)}")
     verdict = Verdict.UNKNOWN if unknown_reason else Verdict.VALID
     return Result(
         checker=NAME,
@@ -330,25 +327,12 @@ def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
     return warnings
 
 
-def _exit_warnings(exited: ServerExit, periods: Sequence[Downtime], log: Sequence[str]) -> dict[str, str]:
-    """Returns at most one warning about an exit that is not a crash, keyed by a kind of fault or by the node."""
-    causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
-    if any(not cause.undeclared_kind for cause in causes):  # a fault's declared effects explain the exit
-        return {}
-    if causes:
-        kind = str(causes[0].undeclared_kind)
-        text = f"An exit of {exited.node} during a {kind} fault was not counted as a crash."
-        return {kind: f"{text} {declaration_advice(kind)}"}
-
-    if exited.faulty_dependencies:
-        excuse = f"A service relied on its restart policy after a fault on {' and '.join(exited.faulty_dependencies)},"
-    elif exited.faulty_dependencies is not None:
-        excuse = "A service relied on its restart policy during startup,"
-    elif exited.expected:
-        excuse = "A server exited by design"
-    else:
-        excuse = "A restart failed and was repeated"
-    return {exited.node: f"{excuse} {exited.describe(log=log)}"}
+def _why_no_crash(exited: ServerExit) -> str:
+    """Returns the start of a warning, which `ServerExit.describe` continues with "at 3.000 s: ..."."""
+    if (faulty := exited.faulty_dependencies) is None:
+        return "A server exited by design" if exited.expected else "A restart failed and was repeated"
+    occasion = f"after a fault on {' and '.join(faulty)}" if faulty else "during startup"
+    return f"A service relied on its restart policy {occasion},"
 
 
 def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], lines_before: int) -> Anomaly:

@@ -68,24 +68,19 @@ _CLAUSE_END: Final = re.compile(r"[:;.!] ")
 
 
 def short_error(error: str, limit: int = 120) -> str:
-    """Returns the innermost message of an error. If that exceeds the limit, drops its advice and dumps of data."""
+    """Returns the innermost message of an error.
+
+    One that exceeds the limit is cut after its first clause of several words, which drops advice and dumps of data."""
     error = innermost(error)
     if len(error) <= limit:
         return error
-    wrappers = list(_WRAPPER.finditer(error))
-    if len(wrappers) <= 1:
-        return _cut_after_long_clause(error, clause_start=0)
-    # Of "failed to start: cannot open the log: CAUSE", keep "cannot open the log: CAUSE".
-    last_wrapper = wrappers[-1]
-    error = error[last_wrapper.start() :].strip()
-    return _cut_after_long_clause(error, clause_start=len(last_wrapper[0].lstrip()))
-
-
-def _cut_after_long_clause(error: str, clause_start: int) -> str:
-    """Cuts the error after the first clause of MIN_CLAUSE_WORDS words, searching from `clause_start`."""
+    clause_start = 0
+    wrappers = [*_WRAPPER.finditer(error)]
+    if len(wrappers) > 1:  # of "failed to start: cannot open the log: CAUSE", keep "cannot open the log: CAUSE"
+        error = error[wrappers[-1].start() :].strip()
+        clause_start = len(wrappers[-1][0].lstrip())
     for clause_end in _CLAUSE_END.finditer(error, clause_start):
-        clause = error[clause_start : clause_end.start()]
-        if len(clause.split()) >= MIN_CLAUSE_WORDS:
+        if len(error[clause_start : clause_end.start()].split()) >= MIN_CLAUSE_WORDS:
             return error[: clause_end.start()]
         clause_start = clause_end.end()
     return error
@@ -296,6 +291,8 @@ def _without_cut_field(line: str) -> str:
     return line
 
 
+# 5. The reason why a process died.
+
 _LINE_PREFIX: Final = re.compile(
     r"^.{0,60}?\d\d:\d\d:\d\d(?:[.,]\d+)?(?:Z|[-+]\d\d:?\d\d)?[]\s|:]*(?:\d+\|\w+\|[A-Z]+\||(?P<warning>#) )?"
 )
@@ -306,35 +303,8 @@ _COMPLAINT: Final = re.compile(
     re.IGNORECASE,
 )
 """Words that show a message without a severity to be an error."""
-
-
-def _error_without_severity(line: str) -> Crash | None:
-    prefix = _LINE_PREFIX.match(line)
-    message = _LINE_PREFIX.sub("", line, count=1).strip()
-    if message.startswith("{"):  # a JSON record always states its severity
-        return None
-    is_redis_warning = prefix is not None and prefix["warning"] is not None
-    return Crash(message) if is_redis_warning or _COMPLAINT.search(message) else None
-
-
-# 5. The reason why a process died.
-
 MAX_REPORT_LINES: Final = 5000
 """How far from the end of a log a fatal report is looked for."""
-
-
-def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
-    """Returns why a process died, given its log.
-
-    `gave_up` means that the process exited by itself with an error code. An ordinary error message then counts too."""
-    if not lines:
-        return None
-    crash = _last_fatal_report(lines[-MAX_REPORT_LINES:]) or _last_stack_trace(lines[-MAX_LINES:])
-    if crash is None and gave_up:
-        return _last_logged_java_exception(lines[-MAX_LINES:]) or _last_error_line(lines)
-    return crash
-
-
 _FATAL_REPORTS: Final = (
     re.compile(r"^(?:panic: |fatal error: ).*"),
     re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
@@ -342,60 +312,56 @@ _FATAL_REPORTS: Final = (
     re.compile(r"(?:\b[\w.-]+ )?\b(?:[Gg]ot|[Ff]atal) signal:? (?:4|6|7|8|11)\b"),
 )
 """Lines that a process writes only as it dies, the most informative first. A long report may follow such a line."""
-
-
-def _last_fatal_report(lines: Sequence[str]) -> Crash | None:
-    for pattern in _FATAL_REPORTS:
-        for start in reversed(range(len(lines))):
-            if headline := pattern.search(lines[start]):
-                report = lines[start : start + MAX_LINES]
-                return _parse_go(report) or _parse_native(headline[0].strip(), report)
-    return None
-
-
 MAX_TRAILING_LINES: Final = 40
 """An exception that is followed by this many lines of log was probably handled."""
-
-
-def _last_stack_trace(lines: Sequence[str]) -> Crash | None:
-    for start in reversed(range(len(lines))):
-        tail = lines[start:]
-        crash = _parse_python(tail) or _parse_rust(tail) or _parse_java(tail)
-        if crash is not None and len(tail) - crash.lines < MAX_TRAILING_LINES:
-            return crash
-    return None
-
-
 MAX_SHUTDOWN_LINES: Final = 8
 """How many of a log's last messages may hold the JVM exception that ended the server."""
 _JAVA_EXCEPTION: Final = re.compile(r"(?:Caused by: )?((?:[\w$]+\.)+[\w$]*(?:Exception|Error)\b.*)")
-
-
-def _last_logged_java_exception(lines: Sequence[str]) -> Crash | None:
-    """Returns the last JVM exception or "Caused by:", if the log message above its stack trace is an error."""
-    message_starts = [number for number, line in enumerate(lines) if _is_unindented(line)]
-    for start in reversed(message_starts[-MAX_SHUTDOWN_LINES:]):
-        if exception := _JAVA_EXCEPTION.match(lines[start]):
-            is_error = _SEVERE.search(_last_log_message(lines[:start]))
-            return _with_java_frames(exception[1], lines[start:]) if is_error else None
-    return None
-
-
-def _last_log_message(lines: Sequence[str]) -> str:
-    """Returns the last line that is not part of a JVM stack trace."""
-    return next((line for line in reversed(lines) if _is_unindented(line) and not _JAVA_EXCEPTION.match(line)), "")
-
-
 MAX_FAREWELL_LINES: Final = 2
 """How many lines such as "shutting down" may follow the error that ended a server."""
 
 
+def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
+    """Returns why a process died, given its log: a fatal report, or else a stack trace near the end.
+
+    If it `gave_up`, which means that it exited by itself with an error code, an error in its last lines is enough."""
+    lines = lines[-MAX_REPORT_LINES:]
+    for pattern in _FATAL_REPORTS:
+        for start in reversed(range(len(lines))):
+            if found := pattern.search(lines[start]):
+                report = lines[start : start + MAX_LINES]
+                return _parse_go(report) or _parse_native(found[0].strip(), report)
+    for start in reversed(range(max(0, len(lines) - MAX_LINES), len(lines))):
+        crash = _parse_python(lines[start:]) or _parse_rust(lines[start:]) or _parse_java(lines[start:])
+        if crash is not None and len(lines) - start - crash.lines < MAX_TRAILING_LINES:
+            return crash
+    if not lines or not gave_up:
+        return None
+    return _last_logged_java_exception(lines[-MAX_LINES:]) or _last_error_line(lines)
+
+
+def _last_logged_java_exception(lines: Sequence[str]) -> Crash | None:
+    """Returns the root cause of a JVM exception that a server logged as an error just before it exited."""
+    messages = [number for number, line in enumerate(lines) if _is_unindented(line)]  # frames are indented
+    for start in reversed(messages[-MAX_SHUTDOWN_LINES:]):
+        if exception := _JAVA_EXCEPTION.match(lines[start]):
+            # The log message that introduces the chain of exceptions has the severity.
+            headings = [lines[n] for n in messages if n < start and not _JAVA_EXCEPTION.match(lines[n])]
+            is_error = bool(headings) and _SEVERE.search(headings[-1])
+            return _with_java_frames(exception[1], lines[start:]) if is_error else None
+    return None
+
+
 def _last_error_line(lines: Sequence[str]) -> Crash | None:
-    """Returns the error in the last line, or else an error that was logged just before."""
-    if error := logged_error(lines[-1]) or _error_without_severity(lines[-1]):
+    """Returns the error in the last line, even if that has no severity, or else one that was logged just before."""
+    if error := logged_error(lines[-1]):
         return error
-    preceding_lines = lines[-MAX_FAREWELL_LINES - 1 : -1]
-    for line in reversed(preceding_lines):
+    prefix = _LINE_PREFIX.match(lines[-1])
+    message = lines[-1][prefix.end() if prefix else 0 :].strip()
+    sounds_like_error = _COMPLAINT.search(message) or (prefix and prefix["warning"])
+    if sounds_like_error and not message.startswith("{"):  # a JSON record states its severity, and it was not an error
+        return Crash(message)
+    for line in reversed(lines[-MAX_FAREWELL_LINES - 1 : -1]):
         if error := logged_error(line):
             return error
     return None

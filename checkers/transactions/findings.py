@@ -107,21 +107,12 @@ def internal_of_registers(steps: Steps) -> tuple[int, Any] | None:
 
 def future_read(steps: Steps) -> tuple[int, int] | None:
     """Returns the indexes of a read and of the later write whose value it returned, if any."""
-    reads = []
-    for index, (f, _, _) in enumerate(steps):
+    for write, (f, key, written) in enumerate(steps):
         if f == "r":
-            reads.append(index)
             continue
-        for read in reads:
-            if _observes(steps[read], steps[index]):
-                return read, index
+        for read, (earlier_f, earlier_key, result) in enumerate(steps[:write]):
+            reads_key = earlier_f == "r" and canonical(earlier_key) == canonical(key)
+            seen = result if f == "append" and isinstance(result, list | tuple) else [result]
+            if reads_key and canonical(written) in map(canonical, seen):
+                return read, write
     return None
-
-
-def _observes(read: Sequence[Any], write: Sequence[Any]) -> bool:
-    _, read_key, result = read
-    f, write_key, value = write
-    if canonical(read_key) != canonical(write_key):
-        return False
-    values_read = result if f == "append" and isinstance(result, list | tuple) else [result]
-    return canonical(value) in map(canonical, values_read)

@@ -205,9 +205,23 @@ def _dirty_updates(lists: Lists) -> list[AnomalyCount]:
 
 def _internal_anomalies(lists: Lists) -> list[AnomalyCount]:
     table = lists.table
-    txns = suspects(lists).tolist()
-    internal = [example for txn in txns if (example := _contradicted_read(table, txn))]
-    future = [example for txn in txns if (example := _future_read(table, txn))]
+    internal: list[Example] = []
+    future: list[Example] = []
+    for txn in suspects(lists).tolist():
+        steps = table.steps_of(txn)
+        if contradiction := internal_of_lists(steps):
+            read, expected = contradiction
+            _, key, result = steps[read]
+            shown = fmt.read_result(result or [])
+            text = f"T1 read {fmt.name(key)} as {shown}, after its own steps had made it {expected}"
+            internal.append(Example(text, [txn], key))
+        if early := future_read(steps):
+            read, append = early
+            (_, key, result), (_, _, element) = steps[read], steps[append]
+            text = (
+                f"T1 read {fmt.name(key)} as {fmt.read_result(result)}, before it appended {fmt.value(element)} itself"
+            )
+            future.append(Example(text, [txn], key))
     return finding(table, "internal", len(internal), internal) + finding(table, "future-read", len(future), future)
 
 
@@ -249,27 +263,6 @@ def _is_at_or_before_read(table: Table, steps: Integers) -> Bools:
     last_read_of_group[group[is_read]] = steps[is_read]  # the last assignment wins
     is_marked: Bools = steps <= last_read_of_group[group]
     return is_marked
-
-
-def _contradicted_read(table: Table, txn: int) -> Example | None:
-    steps = table.steps_of(txn)
-    if (contradiction := internal_of_lists(steps)) is None:
-        return None
-    read, expected = contradiction
-    _, key, result = steps[read]
-    text = f"T1 read {fmt.name(key)} as {fmt.read_result(result or [])}, after its own steps had made it {expected}"
-    return Example(text, [txn], key)
-
-
-def _future_read(table: Table, txn: int) -> Example | None:
-    steps = table.steps_of(txn)
-    if (read_and_append := future_read(steps)) is None:
-        return None
-    read, append = read_and_append
-    _, key, result = steps[read]
-    _, _, element = steps[append]
-    text = f"T1 read {fmt.name(key)} as {fmt.read_result(result)}, before it appended {fmt.value(element)} itself"
-    return Example(text, [txn], key)
 
 
 def _lost_updates(lists: Lists) -> list[AnomalyCount]:

@@ -12,6 +12,8 @@
 
 Each function selects anomalies with array operations, and describes only the first few. A *step* is an index into the
 arrays of `Table` (transaction_table.py), and a *read* one into those of `Registers` (register_version_order.py).
+`registers.reads[read]` is a read's own step, and `registers.writer[read]` the step whose value it returned. The latter
+is negative if there is none, and then selects a meaningless entry of `Table`, which another condition masks out.
 """
 
 from __future__ import annotations
@@ -23,7 +25,7 @@ import numpy as np
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.findings import AnomalyCount, Example, finding, future_read, internal_of_registers
 from raftstorm.checkers.transactions.register_version_order import Registers
-from raftstorm.checkers.transactions.transaction_table import FAIL, Bools, Integers, Table
+from raftstorm.checkers.transactions.transaction_table import FAIL, Bools, Integers
 
 _INITIAL: Final = -1
 _NEVER_WRITTEN: Final = -2
@@ -34,7 +36,7 @@ _MAX_LISTED: Final = 8
 
 def find(registers: Registers) -> list[AnomalyCount]:
     table = registers.table
-    has_writer = registers.writer >= 0  # `writer` is the step whose value each read returned
+    has_writer = registers.writer >= 0  # all arrays in this function are indexed by read
     writer_txn = table.txn[registers.writer]  # meaningless for a read without a writer
     garbage = ~has_writer & ~registers.initial
     aborted = has_writer & (table.outcome[writer_txn] == FAIL)
@@ -65,40 +67,26 @@ def _report_reads(registers: Registers, kind: str, reads: Bools, problem: str) -
 
 def _internal_anomalies(registers: Registers) -> list[AnomalyCount]:
     table = registers.table
-    txns = suspects(registers).tolist()
-    internal = [example for txn in txns if (example := _contradicted_read(table, txn))]
-    future = [example for txn in txns if (example := _future_read(table, txn))]
+    internal: list[Example] = []
+    future: list[Example] = []
+    for txn in suspects(registers).tolist():
+        steps = table.steps_of(txn)
+        if contradiction := internal_of_registers(steps):
+            read, expected = contradiction
+            _, key, result = steps[read]
+            shown = fmt.value(result)
+            text = f"T1 read {fmt.name(key)} as {shown}, but its own steps had left it at {fmt.value(expected)}"
+            internal.append(Example(text, [txn], key))
+        if early := future_read(steps):
+            read, _ = early
+            _, key, result = steps[read]
+            text = f"T1 read {fmt.name(key)} as {fmt.value(result)}, before it wrote that itself"
+            future.append(Example(text, [txn], key))
     return finding(table, "internal", len(internal), internal) + finding(table, "future-read", len(future), future)
-
-
-def _contradicted_read(table: Table, txn: int) -> Example | None:
-    steps = table.steps_of(txn)
-    if (contradiction := internal_of_registers(steps)) is None:
-        return None
-    read, expected = contradiction
-    _, key, result = steps[read]
-    text = f"T1 read {fmt.name(key)} as {fmt.value(result)}, but its own steps had left it at {fmt.value(expected)}"
-    return Example(text, [txn], key)
-
-
-def _future_read(table: Table, txn: int) -> Example | None:
-    steps = table.steps_of(txn)
-    if (read_and_write := future_read(steps)) is None:
-        return None
-    read, _ = read_and_write
-    _, key, result = steps[read]
-    return Example(f"T1 read {fmt.name(key)} as {fmt.value(result)}, before it wrote that itself", [txn], key)
 
 
 def suspects(registers: Registers) -> Integers:
     """Returns the transactions that may be internally inconsistent. All others need no further check."""
-    reads_own_write = registers.table.txn[registers.writer] == registers.txn
-    writer_is_later = registers.writer > registers.reads  # both are indexes of steps
-    return np.union1d(_txns_with_changed_value(registers), registers.txn[reads_own_write & writer_is_later])
-
-
-def _txns_with_changed_value(registers: Registers) -> Integers:
-    """Returns the transactions in which a read may differ from the previous step on its key."""
     table = registers.table
     source = np.arange(len(table.txn))  # by step: a write is its own source, and a read has the write that it returned
     without_writer = np.where(registers.initial, _INITIAL, _NEVER_WRITTEN)
@@ -108,8 +96,9 @@ def _txns_with_changed_value(registers: Registers) -> Integers:
     previous, current = steps[:-1], steps[1:]
     is_same_txn_and_key = table.txn_key[previous] == table.txn_key[current]
     may_differ = (source[previous] != source[current]) | (source[current] == _NEVER_WRITTEN)
-    txns: Integers = table.txn[current[is_same_txn_and_key & ~table.writes[current] & may_differ]]
-    return txns
+    differing_steps = current[is_same_txn_and_key & ~table.writes[current] & may_differ]
+    reads_own_future = (registers.writer > registers.reads) & (table.txn[registers.writer] == registers.txn)
+    return np.union1d(table.txn[differing_steps], registers.txn[reads_own_future])
 
 
 def _lost_updates(registers: Registers) -> list[AnomalyCount]:

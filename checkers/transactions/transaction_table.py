@@ -126,41 +126,36 @@ class Table:
 def tabulate(operations: Sequence[Operation], write: str) -> Table:
     """Builds the table. `write` is the name of the write steps, "append" or "w". Raises ModelMismatch."""
     columns = Operations.of(operations)
-    non_transactions = np.flatnonzero(~columns.with_f("txn"))
-    if len(non_transactions):
-        unsupported = columns[int(non_transactions[0])]
+    rows = np.arange(len(columns))
+    if not columns.with_f("txn").all():
+        unsupported = columns[int(np.argmin(columns.with_f("txn")))]
         raise ModelMismatch(unsupported.invoked, f"{unsupported.f!r} is not a transaction")
-    values = columns.values(np.arange(len(columns)))
+    values = columns.values(rows)
     steps = _steps(values, write)
-    if steps is not None:
-        return _build_table(columns, values, steps, write)
-
-    # Some step has another form, and may be a condition. Conditions are rare, so they are looked for only now.
-    stripped = [_strip_conditions(value) for value in values]
-    steps = _steps(stripped, write)
+    conditional = 0
+    if steps is None:  # conditions are rare, so they are looked for only if some step has another form
+        original = values
+        values = [_strip_conditions(value) for value in original]
+        conditional = sum(values[row] is not original[row] for row in np.flatnonzero(columns.outcome == OK).tolist())
+        steps = _steps(values, write)
     if steps is None:
         raise _malformed_step_error(columns, write)
-    ok_rows = np.flatnonzero(columns.outcome == OK).tolist()
-    conditional = sum(1 for row in ok_rows if stripped[row] is not values[row])
-    return replace(_build_table(columns, stripped, steps, write), conditional=conditional)
-
-
-def _build_table(operations: Operations, steps_by_txn: Sequence[Any], steps: list[Any], write: str) -> Table:
-    txns = np.arange(len(operations))
-    lengths = np.fromiter(map(len, steps_by_txn), np.int64, len(txns))
-    distinct_keys, key_numbers = _numbered([key for _, key, _ in steps])
+    keys, key = _numbered([step[1] for step in steps])
+    first = np.zeros(len(values) + 1, np.int64)
+    np.cumsum(np.fromiter(map(len, values), np.int64, len(values)), out=first[1:])
     return Table(
-        operations=operations,
-        outcome=operations.outcome,
-        process=np.fromiter(operations.processes(txns), np.int64, len(txns)),
-        invoked=operations.invoked,
-        returned=operations.returned,
-        first=np.concatenate([[0], np.cumsum(lengths)]),
-        txn=np.repeat(txns, lengths),
-        writes=np.fromiter([f == write for f, _, _ in steps], bool, len(steps)),
-        key=key_numbers,
-        keys=distinct_keys,
+        operations=columns,
+        outcome=columns.outcome,
+        process=np.fromiter(columns.processes(rows), np.int64, len(values)),
+        invoked=columns.invoked,
+        returned=columns.returned,
+        first=first,
+        txn=np.repeat(rows, np.diff(first)),
+        writes=np.fromiter(map(write.__eq__, [step[0] for step in steps]), bool, len(steps)),
+        key=key,
+        keys=keys,
         steps=steps,
+        conditional=conditional,
     )
 
 

@@ -142,23 +142,17 @@ class Control:
             await self._disk.calls.watch(Watch(points=points, other_than=other_than, **fields), within_s)
         )
 
-    async def _cut(self, pid: int, seed: int, after: int | None, within_s: float, **options: Any) -> dict[str, Any]:
-        """Cuts the power, and reports what was lost. `options` are `tear`, `strict` and `any_byte` of `PowerCut`."""
-        cut = PowerCut(pid, Random(seed), calls_left=after or 0, **options)
-        response = {"semantics": "posix" if cut.strict else "linux"}
-        held_call = _describe_call(self._disk.calls.held)
-        waits_for_call = after is not None or cut.tear  # tearing has to wait for a sync
-        if waits_for_call:
-            outage, happened_at_call = await self._cut_later(cut, within_s)
-            return {**response, **_describe_outage(outage), **held_call, "at_work": happened_at_call}
-        outage = self._cut_now(cut)
-        return {**response, **_describe_outage(outage), **held_call}
-
-    def _cut_now(self, cut: PowerCut) -> Outage:
+    async def _cut(self, pid: int, seed: int, after: int | None, within_s: float, **how: Any) -> dict[str, Any]:
+        """Cuts the power, and reports what was lost. `how` holds `tear`, `strict` and `any_byte`."""
+        cut = PowerCut(pid, Random(seed), calls_left=after or 0, **how)
         held = self._disk.calls.held
-        if held is not None and held.name == "sync":
-            cut.tear = cut.rng.random() < TORN_SYNC_PROBABILITY
-        return self._disk.lose_power(cut)
+        report = _describe_call(held)
+        if after is not None or cut.tear:  # tearing has to wait for a sync
+            outage, report["at_work"] = await self._cut_later(cut, within_s)
+        else:
+            cut.tear = held is not None and held.name == "sync" and cut.rng.random() < TORN_SYNC_PROBABILITY
+            outage = self._disk.lose_power(cut)
+        return {"semantics": "posix" if cut.strict else "linux", **_describe_outage(outage), **report}
 
     async def _cut_later(self, cut: PowerCut, within_s: float) -> tuple[Outage, bool]:
         """Cuts the power at a later call of the server, or at the timeout.

@@ -338,13 +338,9 @@ class FileSystem:
             self._fail_writeback(inode, error)
         else:
             self.volume.sync_file(inode, data_only=bool(flags & fuse.SYNC_DATA_ONLY))
-        self._raise_writeback_error(opened)
-
-    def _raise_writeback_error(self, handle: _Handle) -> None:
-        """Raises the error of this or an earlier failed sync, unless the handle has already received it."""
-        if error := handle.error:
-            handle.error = None
-            self._unreported_errors.pop(handle.inode, None)
+        if error := opened.error:  # `_fail_writeback` has set it, just now or earlier
+            opened.error = None
+            self._unreported_errors.pop(inode, None)
             raise os_error(error)
 
     async def fsyncdir(self, folder: Inode) -> None:

@@ -130,10 +130,7 @@ class HeldCalls:
                 await self._hold(call, watch)
         if self._disturbance is None:  # `disturb` may have set it during the hold
             return None
-        return await self._stall_or_fail(call, self._disturbance)
-
-    async def _stall_or_fail(self, call: Call, disturbance: _Disturbance) -> int | None:
-        self._disturbance = None
+        disturbance, self._disturbance = self._disturbance, None
         disturbance.call = call
         disturbance.begun.set()
         if disturbance.outcome == STALL:
@@ -157,23 +154,17 @@ class HeldCalls:
         return None
 
     async def _hold(self, call: Call, watch: Watch) -> None:
-        self.held = call
-        self._release_requested, self._hold_ended = Event(), Event()
-        await self._wait_for_release(watch)
+        self.held, self._release_requested, self._hold_ended = call, Event(), Event()
+        deadline, was_running = time.monotonic() + MAX_HOLD_S, False
+        while not (self._release_requested.is_set or watch.is_stopped or time.monotonic() > deadline):
+            # End the hold when the server is killed or paused, which takes effect only once its call has returned.
+            running = _is_running(watch.pid_file)
+            if was_running and not running:
+                break
+            was_running = running
+            await self._release_requested.wait(POLL_INTERVAL_S)
         self.held = None
         self._hold_ended.set()
-
-    async def _wait_for_release(self, watch: Watch) -> None:
-        deadline = time.monotonic() + MAX_HOLD_S
-        was_running = False
-        while time.monotonic() <= deadline:
-            if self._release_requested.is_set or watch.is_stopped:
-                return
-            if _is_running(watch.pid_file):
-                was_running = True
-            elif was_running:  # a kill or a pause takes effect only once the server's call has returned
-                return
-            await self._release_requested.wait(POLL_INTERVAL_S)
 
 
 def _is_running(pid_file: str) -> bool:

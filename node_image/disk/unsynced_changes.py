@@ -105,22 +105,19 @@ def size_after(size: int, changes: Iterable[Change]) -> int:
 
 def has_unwritten_bytes(size: int, changes: Sequence[Change]) -> bool:
     """Returns True if the changes extend a file of `size` bytes by a range that they do not write."""
-    gapless_until = 0
-    for begin, end in sorted(_ranges_with_data(size, changes)):
-        if begin <= gapless_until:
-            gapless_until = max(gapless_until, end)
-    return gapless_until < size_after(size, changes)
-
-
-def _ranges_with_data(size: int, changes: Sequence[Change]) -> Iterator[tuple[int, int]]:
-    """Yields the byte ranges of the writes and of the original content, cut short by any later truncation."""
-    smallest_later_size = size_after(size, changes)
+    final_size = size_after(size, changes)
+    written: list[tuple[int, int]] = []
+    limit = final_size  # the smallest size that the file has after the change in question
     for change in reversed(changes):
         if isinstance(change, Resize):
-            smallest_later_size = min(smallest_later_size, change.size)
+            limit = min(limit, change.size)
         elif isinstance(change, Write):
-            yield change.offset, min(change.end, smallest_later_size)
-    yield 0, min(size, smallest_later_size)
+            written.append((change.offset, min(change.end, limit)))
+    filled = min(size, limit)  # the length of the prefix that has no gap
+    for begin, end in sorted(written):
+        if begin <= filled:
+            filled = max(filled, end)
+    return filled < final_size
 
 
 def settled_after(settled: int, changes: Sequence[Change]) -> int:
@@ -241,7 +238,11 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
     A lost sector reads as before, or as zeros if it is new. A sector written several times may keep any of its
     versions.
     """
-    writes_to_keep = _choose_writes_to_keep(changes, rng)
+    write_counts = Counter(sector for change in changes if isinstance(change, Write) for sector, _ in split(change))
+    writes_to_keep = {
+        sector: rng.randrange(count) if rng.random() < PER_SECTOR_LOSS_PROBABILITY else count
+        for sector, count in write_counts.items()
+    }
     surviving: list[Change] = []
     for change in changes:
         size = size_after(size, [change])
@@ -254,16 +255,6 @@ def _without_some_sectors(changes: Sequence[Change], size: int, rng: Random) -> 
                 writes_to_keep[sector] -= 1
                 surviving.append(piece)
     return surviving
-
-
-def _choose_writes_to_keep(changes: Sequence[Change], rng: Random) -> Counter[int]:
-    """Chooses how many of the writes to each sector reach the disk, counting from the first."""
-    writes = [change for change in changes if isinstance(change, Write)]
-    counts = Counter(sector for write in writes for sector, _ in split(write))
-    for sector in counts:
-        if rng.random() < PER_SECTOR_LOSS_PROBABILITY:
-            counts[sector] = rng.randrange(counts[sector])
-    return counts
 
 
 def split(write: Write, unit_bytes: int = SECTOR_BYTES) -> Iterator[tuple[int, Write]]:

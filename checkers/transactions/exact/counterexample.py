@@ -28,45 +28,36 @@ class Counterexample:
         self._violation, self._table = violation, table
         self._problem, self._graph = violation.problem, violation.graph
         self._has_lists = self._problem.append_order is not None
-        self._cycle = _from_earliest([edge for edge in violation.cycle or () if edge.type != INTERNAL])
-        """It is empty if the violation is not a cycle."""
+        cycle = [edge for edge in violation.cycle or () if edge.type != INTERNAL]
+        first = min(range(len(cycle)), key=lambda index: cycle[index].source, default=0)
+        self._cycle = cycle[first:] + cycle[:first]
+        """The edges between transactions, rotated to start at the earliest. It is empty if there is no cycle."""
         self._cycle_txns = dict.fromkeys(self._txn_of(edge.source) for edge in self._cycle)
         other_txns = [txn for txn in range(self._problem.size) if txn not in self._cycle_txns]
         self._names = {txn: f"T{number}" for number, txn in enumerate([*self._cycle_txns, *other_txns], 1)}
 
     def to_anomaly(self) -> Anomaly:
         operations = [self._table.operations[self._problem.rows[txn]] for txn in self._names]
-        proof = self._graph.proof(self._cycle)  # the cycle's edges, and then the edges from which they were inferred
-        brief = self._describe_cycle(proof) if self._cycle else self._describe_without_cycle()
-        legend = fmt.legend(operations[:MAX_LISTED])
-        if len(operations) > MAX_LISTED:
-            legend += f"; and {len(operations) - MAX_LISTED} more"
+        drawn_nodes, proof = nodes(operations), self._graph.proof(self._cycle)
+        details: dict[str, Any] = {"nodes": drawn_nodes, "minimal": self._violation.minimal}
+        if self._cycle:
+            edges, size = [self._edge_details(edge) for edge in self._cycle], len(self._cycle_txns)
+            details |= {"nodes": drawn_nodes[:size], "edges": edges, "shown_by": drawn_nodes[size:]}
+            text = f"{'; '.join(edge['text'] for edge in edges)}: T1 would come before itself"
+            # The proof starts with the cycle's own edges. The rest are those from which they were inferred.
+            if inferences := [self._justify(edge) for edge in proof[len(edges) :] if edge.premise]:
+                text += f". This uses: {join_limited(inferences, MAX_LISTED)}"
+        else:
+            text = self._describe_without_cycle()
         keys = {edge.key for edge in self._cycle if edge.key is not None}
+        more = f"; and {len(operations) - MAX_LISTED} more" if len(operations) > MAX_LISTED else ""
         return Anomaly(
             kind=self._kind(proof),
-            text=f"{brief}. {legend}",
+            text=f"{text}. {fmt.legend(operations[:MAX_LISTED])}{more}",
             operations=sorted(operation.invoked for operation in operations),
             key=self._key_name(keys.pop()) if len(keys) == 1 else None,
-            details={"brief": brief, **self._drawing(nodes(operations))},
+            details={"brief": text, **details},
         )
-
-    def _describe_cycle(self, proof: Sequence[Edge]) -> str:
-        steps = "; ".join(self._justify(edge) for edge in self._cycle)
-        text = f"{steps}: T1 would come before itself"
-        if inferences := [self._justify(edge) for edge in proof[len(self._cycle) :] if edge.premise]:
-            text += f". This uses: {join_limited(inferences, MAX_LISTED)}"
-        return text
-
-    def _drawing(self, all_nodes: list[dict[str, Any]]) -> dict[str, Any]:
-        """Returns the details from which the report draws the anomaly."""
-        if not self._cycle:
-            return {"nodes": all_nodes, "minimal": self._violation.minimal}
-        return {
-            "nodes": all_nodes[: len(self._cycle_txns)],
-            "minimal": self._violation.minimal,
-            "edges": [self._edge_details(edge) for edge in self._cycle],
-            "shown_by": all_nodes[len(self._cycle_txns) :],
-        }
 
     def _kind(self, proof: Sequence[Edge]) -> str:
         """Returns an anomaly name that applies under every version order, so that no level is ruled out wrongly."""
@@ -153,12 +144,6 @@ class Counterexample:
 
     def _txn_of(self, node: int) -> int:
         return node // self._graph.width
-
-
-def _from_earliest(cycle: list[Edge]) -> list[Edge]:
-    """Rotates a cycle so that it starts at its earliest node."""
-    first = min(range(len(cycle)), key=lambda index: cycle[index].source, default=0)
-    return cycle[first:] + cycle[:first]
 
 
 def _count_rw(path: Iterable[Edge]) -> int:
