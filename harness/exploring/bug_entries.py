@@ -232,8 +232,10 @@ def _create_entry(
     """Returns the entry for `bugs[number]`. It may refer to the other bugs by their numbers."""
     bug = bugs[number]
     others = {other_number: other for other_number, other in bugs.items() if other_number != number}
-    occurrences = _main_symptom_first(bug)
-    found_in = _first_kept_run(occurrences, store)
+    # Runs with the symptom that names the bug are the best examples, so they come first.
+    occurrences = sorted(bug.occurrences, key=lambda each: each.failure.has_name_of(bug.failure), reverse=True)
+    run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
+    found_in = next((name for name in run_names if store.kept_run(name)), "")
     reduced_run = bug.reductions[0].run if bug.reductions else ""
     main_evidence = _main_evidence(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
     symptom_ids = [symptom.id for occurrence in occurrences for symptom in occurrence.group.symptoms]
@@ -255,21 +257,12 @@ def _create_entry(
     )
 
 
-def _main_symptom_first(bug: Bug) -> list[Occurrence]:
-    """Returns a bug's occurrences. The best examples come first: those with the symptom that names the bug."""
-    return sorted(bug.occurrences, key=lambda occurrence: occurrence.failure.has_name_of(bug.failure), reverse=True)
-
-
-def _first_kept_run(occurrences: Sequence[Occurrence], store: SearchStore) -> str:
-    run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
-    return next((name for name in run_names if store.kept_run(name)), "")
-
-
 def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
     """Returns the failure that names a bug, with a text and if possible a cause.
 
     The journal has no causes, so the same failure in the verdict of one of the stored `runs` is preferred."""
-    evidence = _evidence_in_journal(bug)
+    in_journal = (each.group.evidence[0] for each in bug.occurrences if each.failure.has_name_of(bug.failure))
+    evidence = next(in_journal, ObservedFailure(replace(bug.failure, trigger=""), text=""))
     group_keys = {evidence.failure.group_key}
     if bug.schedule:
         group_keys.add(bug.schedule.failure.group_key)
@@ -277,13 +270,6 @@ def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
         with_cause = (stored for stored in in_verdicts if stored.cause)
         evidence = next(with_cause, in_verdicts[0])
     return replace(evidence, failure=replace(bug.failure, system=""))
-
-
-def _evidence_in_journal(bug: Bug) -> ObservedFailure:
-    for occurrence in bug.occurrences:
-        if occurrence.failure.has_name_of(bug.failure):
-            return occurrence.group.evidence[0]
-    return ObservedFailure(replace(bug.failure, trigger=""), text="")
 
 
 def _evidence_in_verdicts(group_keys: Container[object], runs: Sequence[Path | None]) -> Iterator[ObservedFailure]:

@@ -100,22 +100,19 @@ def capture_failing_run(plan: Plan) -> FailingRun | None:
                 f"Only an invalid run can be shrunk, and this one is inconclusive: {reasons[0].rstrip('.')}."
             )
         return None
+    begins_ns = _main_start(simulated)
     failures = {finding.failure for finding in first_findings(results, simulated, history)}
-    if unexpected := {failure for failure in failures if not failure.pattern}:  # no `--expected` pattern covers them
-        failures = unexpected
+    unexpected = {failure for failure in failures if not failure.pattern}
+    failures = unexpected or failures
+    rules = {failure.rule for failure in failures}
+    violations_ns = [finding.time for finding in simulated.findings if finding.rule in rules]
     return FailingRun(
         scenario=to_scenario(simulated, history),
         failures=frozenset(failures),
-        main_start_s=_main_start(simulated) / NS,
-        failed_after_s=_first_violation_s(simulated, failures),
+        main_start_s=begins_ns / NS,
+        failed_after_s=(min(violations_ns) - begins_ns) / NS if violations_ns else None,
         goal=_cheapest_goal(simulated, failures),
     )
-
-
-def _first_violation_s(simulated: Simulated, failures: Set[Failure]) -> float | None:
-    rules = {failure.rule for failure in failures}
-    times_ns = [finding.time for finding in simulated.findings if finding.rule in rules]
-    return (min(times_ns) - _main_start(simulated)) / NS if times_ns else None
 
 
 def _cheapest_goal(simulated: Simulated, failures: Set[Failure]) -> Goal:
@@ -291,9 +288,11 @@ class Shrinker:
                 self._passed.add(_fingerprint(candidate.experiment, candidate.script))
         if not failing:
             return None
-        first = min(failing)
-        self._record_smallest(*failing[first])
-        return first
+        candidate, outcome = failing[min(failing)]
+        assert candidate.script is not None
+        self._failed_after_s = outcome.failed_after_s if isinstance(outcome, CandidateOutcome) else None
+        self._show_progress(self.progress.phase, Scenario(candidate.experiment, candidate.script))
+        return candidate.number
 
     def _untried(self, scenarios: Iterable[Scenario], base: Scenario | None) -> Iterator[Candidate]:
         """Yields a candidate for each scenario that has not passed before. Its number is the scenario's index."""
@@ -307,11 +306,6 @@ class Shrinker:
             if base is not None and base.experiment == scenario.experiment:
                 prefix = worthwhile_prefix(base.script, scenario.script)
             yield Candidate(scenario.experiment, index, scenario.script, goal=self.goal, shared=prefix)
-
-    def _record_smallest(self, candidate: Candidate, outcome: Outcome) -> None:
-        assert candidate.script is not None
-        self._failed_after_s = outcome.failed_after_s if isinstance(outcome, CandidateOutcome) else None
-        self._show_progress(self.progress.phase, Scenario(candidate.experiment, candidate.script))
 
     def is_original(self, finding: Finding) -> bool:
         """Returns True if a finding is one of the symptoms of the original run.
@@ -385,17 +379,11 @@ def _fewer_nodes(scenario: Scenario) -> Iterator[Scenario]:
     names = node_names(scenario.experiment)
     if len(names) <= MIN_NODES:
         return
-    faults_on = {name: _count_faults_on(name, scenario.script) for name in names}
-    subsets = list(combinations(names, MIN_NODES))
-    subsets.sort(key=lambda subset: sum(faults_on[name] for name in subset), reverse=True)
-    for subset in subsets:
+    # Each kind of fault lists its targets under other keys, so look for the quoted name in the text of its details.
+    faults_on = {name: sum(repr(name) in repr(fault.exact) for fault in scenario.script.faults) for name in names}
+    for subset in sorted(combinations(names, MIN_NODES), key=lambda subset: -sum(faults_on[name] for name in subset)):
         fewer = restrict_to_nodes(scenario, subset)
         yield from (fewer, *_timing_variants(fewer, ATTEMPTS_PER_SUBSET - 1, at_s=(0.0,)))
-
-
-def _count_faults_on(node: str, script: Script) -> int:
-    # Each kind of fault lists its targets under other keys, so look for the quoted name in the text of its details.
-    return sum(1 for fault in script.faults if repr(node) in repr(fault.exact))
 
 
 def run_candidate(candidate: Candidate) -> Outcome:

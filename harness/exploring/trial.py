@@ -231,41 +231,27 @@ def _simulate(trial: Trial, seed: int) -> Outcome:
     simulated = simulate(plan, observer=coverage, track_windows=trial.script is None)
     history = decode(b"".join(simulated.history))
     results = check_simulated(simulated, history)
-    is_invalid = any(result.verdict is Verdict.INVALID for result in results)
-    findings = first_findings(results, simulated, history) if is_invalid else ()
-    judgement = _judge(results, findings, simulated)
+    verdict, reasons = merge(result.verdict for result in results), unknown_reasons(results)
+    findings = first_findings(results, simulated, history) if verdict is Verdict.INVALID else ()
+    if findings and all(finding.expected for finding in findings):  # expected failures do not make a trial invalid
+        if not any(phase["name"] == FINAL_READS for phase in simulated.phases):
+            reasons = (ENDED_EARLY,)
+        verdict = Verdict.UNKNOWN if reasons else Verdict.VALID
+    is_unknown_to_checkers = verdict is Verdict.UNKNOWN and ENDED_EARLY not in reasons
     return Outcome(
         seed=seed,
-        verdict=judgement.verdict,
+        verdict=verdict,
         findings=tuple(finding for finding in findings if not finding.expected),
         expected=tuple(finding for finding in findings if finding.expected),
-        reasons=judgement.reasons,
+        reasons=reasons,
         counts=coverage_counts(results),
-        shortfalls=judgement.shortfalls,
+        shortfalls=shortfalls(results) if is_unknown_to_checkers else {},
         windows=dict(sorted(simulated.windows.items())),
         virtual_s=round(simulated.end / 1e9, 3),
         digest=simulated.digest,
         faults=dict(_count_effective_faults(history)),
         states=tuple((state, round(at / 1e9, 6)) for state, at in coverage.fingerprints()) if coverage else (),
     )
-
-
-class _Judgement(NamedTuple):
-    verdict: Verdict
-    reasons: tuple[str, ...]
-    shortfalls: dict[str, int]
-
-
-def _judge(results: Sequence[Result], findings: Sequence[Finding], simulated: Simulated) -> _Judgement:
-    """Merges the checkers' verdicts, except that expected failures do not make a trial invalid."""
-    verdicts = {result.verdict for result in results}
-    if findings and all(finding.expected for finding in findings):
-        if not any(phase["name"] == FINAL_READS for phase in simulated.phases):
-            return _Judgement(Verdict.UNKNOWN, (ENDED_EARLY,), {})
-        verdicts.remove(Verdict.INVALID)
-    verdict = merge(verdicts)
-    missing_counts = shortfalls(results) if verdict is Verdict.UNKNOWN else {}
-    return _Judgement(verdict, unknown_reasons(results), missing_counts)
 
 
 def unknown_reasons(results: Iterable[Result]) -> tuple[str, ...]:

@@ -226,7 +226,6 @@ def read_config(
     tables = file.tables("cell")
     if not tables:
         raise BadInput(f"{file} has no cells: add a [[cell]] table with a 'name' for each experiment.")
-
     cells = _read_canary(file, folder)
     table_names: list[str] = []
     skipped: dict[str, str] = {}
@@ -235,29 +234,23 @@ def read_config(
         with _errors_at(file, "[[cell]]", number):
             name, options, cell_settings = _read_table(table, {CANARY, *table_names})
             table_names.append(name)
-            if prefixes and not _may_have_selected_cells(name, prefixes):
+            may_be_selected = any(name.startswith(prefix) or prefix.startswith(f"{name}/") for prefix in prefixes)
+            if prefixes and not may_be_selected:
                 continue
             if reason := requirements.unmet(cell_settings.requires):
                 skipped[name] = reason
             else:
                 cells += _expand(name, options, cell_settings, folder, settings)
-
     cells = [keep_earlier_name(cell, earlier) for cell in cells]
     if prefixes:
-        selected: list[str] = []
-        for prefix in prefixes:
-            selected += _names_selected_by(file, prefix, cells, table_names, skipped)
+        selected = {name for prefix in prefixes for name in _selected_by(file, prefix, cells, table_names, skipped)}
         cells = [cell for cell in cells if cell.canary or cell.name in selected]
     with _errors_at(file):
         check_budget(cells, settings.budget_s)
     return NightlyConfig(path, file.text, settings, tuple(cells), skipped)
 
 
-def _may_have_selected_cells(table_name: str, prefixes: Sequence[str]) -> bool:
-    return any(table_name.startswith(prefix) or prefix.startswith(f"{table_name}/") for prefix in prefixes)
-
-
-def _names_selected_by(
+def _selected_by(
     file: TomlFile, prefix: str, cells: Sequence[Cell], tables: Sequence[str], skipped: Mapping[str, str]
 ) -> list[str]:
     """Returns the cells that `--cell` means. The full name kv/kill does not also select kv/kill+pause."""

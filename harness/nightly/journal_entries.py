@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple
 
@@ -52,16 +52,25 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
     """Creates the entry for a checked run. `error` describes a harness error that occurred during it."""
     starved = lag_ms > STARVED_MS
     outcome = _classify(verdict, starved, error)
-    groups, circumstances = _failures_and_circumstances(run.tested.system, verdict)
-    if run.schedule:
-        groups = _merge_symptoms_of_bug(groups, run.schedule)
-    has_unusual_timing = starved or run.schedule or run.search
+    reasons = [f"processes woke {lag_ms:.0f} ms late"] if outcome is Outcome.STARVED else []
+    if outcome not in (Outcome.VALID, Outcome.INVALID):
+        unknown = [each for each in verdict["checkers"] if each.get("reason") and each.get("verdict") != Verdict.VALID]
+        reasons += [error] if error else [f"{each['checker']}: {each['reason']}" for each in unknown]
+
+    metadata = {"options": {"system": run.tested.system}}
+    stored = decode_verdict(verdict)
+    groups = failure_groups(metadata, stored)
+    circumstances = []  # pairs of a failure's primary symptom and what it came after
+    for position, symptom in signatures(metadata, stored).items():
+        circumstance = narrowest(circumstances_of(stored.anomalies[position]))
+        if circumstance and any(group.primary == symptom for group in groups):
+            circumstances.append((symptom, circumstance))
     entry = msgspec.structs.replace(
-        _entry(run, outcome, *_inconclusive_reasons(outcome, verdict, lag_ms, error)),
-        failures=flatten_groups(groups),
+        _entry(run, outcome, *reasons),
+        failures=flatten_groups(_merge_symptoms_of_bug(groups, run.schedule) if run.schedule else groups),
         circumstances=tuple(dict.fromkeys(circumstances)),
-        figures={} if has_unusual_timing else extract_metrics(verdict),
-        assertions=_assertion_coverage(verdict),
+        figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
+        assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     return separate_expected(entry, run.expectation)
 
@@ -79,21 +88,6 @@ def _classify(verdict: Mapping[str, Any], starved: bool, error: str) -> Outcome:
             return Outcome.HARNESS if error else Outcome.UNKNOWN
 
 
-def _failures_and_circumstances(
-    system: str, verdict: Mapping[str, Any]
-) -> tuple[Sequence[FailureGroup], list[tuple[Failure, str]]]:
-    """Returns the failures, and pairs of a failure's primary symptom and what it came after, such as "failover"."""
-    metadata = {"options": {"system": system}}
-    stored = decode_verdict(verdict)
-    groups = failure_groups(metadata, stored)
-    circumstances = []
-    for position, symptom in signatures(metadata, stored).items():
-        circumstance = narrowest(circumstances_of(stored.anomalies[position]))
-        if circumstance and any(group.primary == symptom for group in groups):
-            circumstances.append((symptom, circumstance))
-    return groups, circumstances
-
-
 def _merge_symptoms_of_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> Sequence[FailureGroup]:
     """A search reduces each bug to a schedule. In a replay, the bug's symptoms become one failure under its name."""
     bug = schedule.group.primary
@@ -109,24 +103,8 @@ def _merge_symptoms_of_bug(groups: Sequence[FailureGroup], schedule: ShortSchedu
     return [merged] + [group for group in groups if group not in bug_groups]
 
 
-def _inconclusive_reasons(outcome: Outcome, verdict: Mapping[str, Any], lag_ms: float, error: str) -> Iterator[str]:
-    if outcome in (Outcome.VALID, Outcome.INVALID):
-        return
-    if outcome is Outcome.STARVED:
-        yield f"processes woke {lag_ms:.0f} ms late"
-    if error:
-        yield error
-        return
-    for result in verdict["checkers"]:
-        if result.get("reason") and result.get("verdict") != Verdict.VALID:
-            yield f"{result['checker']}: {result['reason']}"
-
-
-def _assertion_coverage(verdict: Mapping[str, Any]) -> dict[str, bool]:
-    for result in verdict["checkers"]:
-        if result.get("checker") == assertions.NAME and "covered" in result.get("details", ()):
-            return dict(result["details"]["covered"])
-    return {}
+def _has_assertions(result: Mapping[str, Any]) -> bool:
+    return result.get("checker") == assertions.NAME and "covered" in result.get("details", ())
 
 
 def error_entry(run: PlannedRun, reason: str) -> JournalEntry:

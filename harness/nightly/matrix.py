@@ -54,6 +54,10 @@ class Search(NamedTuple):
     known: tuple[ShortSchedule, ...] = ()
     """The bugs that earlier nights have reduced, and that are still there."""
 
+    @property
+    def is_for_bisection(self) -> bool:
+        return self.record is None
+
 
 @dataclass(frozen=True)
 class Cell:

@@ -2,8 +2,8 @@
 
 A run has one entry: its verdict, or else a system that does not start, or else a harness error. For a search:
 
-1. Create its directory with what earlier nights have learned: their outcomes (`Search.record`, which is None in a
-   bisection), and the schedules of the bugs that are still there (`Search.known`).
+1. Create its directory with what earlier nights have learned: their outcomes (`Search.record`), and the schedules of
+   the bugs that are still there (`Search.known`).
 2. Let the child resume that search.
 3. Keep the runs that show its failures, each with an entry. Without such runs, one entry stands for the whole search.
 
@@ -212,7 +212,8 @@ def _with_recorded_version(run: PlannedRun, metadata: Mapping[str, Any]) -> Plan
 
 def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], bool]) -> RunResult:
     child = run_child(_prepare_search(run, search), should_abort)
-    outcomes = _tonights_outcomes(run, search)
+    with open_search(_search_folder(run)).journal as journal:
+        outcomes = tuple(journal.read())[len(search.record or ()) :]  # without those of earlier nights
     page = _search_page(run)
     if child.exit_code is None:
         return RunResult(_entry_without_verdict(run, child), child.lag_ms, outcomes=outcomes, search_page=page)
@@ -243,7 +244,7 @@ def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
         for schedule in (each.of_system("") for each in search.known):  # a search's failures name no system
             reductions.append(Reduction(source=CARRIED_OVER, failure=schedule.failure, schedule=schedule))
     flags = {"resume": store.folder, "minutes": f"{search.seconds / 60:.3f}", **explicit_options(options)}
-    keep_going = [] if search.record is None else ["--keep-going"]  # a bisection needs only one failure
+    keep_going = [] if search.is_for_bisection else ["--keep-going"]  # a bisection needs only one failure
     return ["explore", *keep_going, *(f"--{name}={value}" for name, value in flags.items())]
 
 
@@ -252,11 +253,6 @@ def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
     given = {*search.given, "cluster", "server"} - {"seed"}
     options = msgspec.to_builtins(run.experiment)
     return {name: value for name, value in options.items() if name in given and value is not None}
-
-
-def _tonights_outcomes(run: PlannedRun, search: Search) -> tuple[trial.Outcome, ...]:
-    with open_search(_search_folder(run)).journal as journal:
-        return tuple(journal.read())[len(search.record or ()) :]
 
 
 def _search_page(run: PlannedRun) -> bytes:
@@ -276,28 +272,26 @@ def _search_entries(
     summary = msgspec.json.decode(child.last_output, type=dict[str, Any])
     if kept := kept_runs(open_search(_search_folder(run)), outcomes):
         return _store_kept_runs(run, kept, child.lag_ms)
-    entry = verdict_entry(_with_recorded_version(run, summary), _search_verdict(outcomes))
+    totals = SearchTotals()
+    for outcome in outcomes:
+        totals.add(outcome)
+    checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
+    verdict = {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}  # as in a run's verdict.json
+    entry = verdict_entry(_with_recorded_version(run, summary), verdict)
     return [msgspec.structs.replace(entry, command=_search_command_for_user(run, search))]
 
 
 def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:
-    """The first kept run takes the planned directory. runners.py later moves the others, and corrects their entries."""
+    """Stores the first kept run as `run.folder`, and the others inside it.
+
+    Every entry names `run.folder` until runners.py moves those others to directories of their own."""
     entries = []
-    for position, each in enumerate(kept):
-        folder = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
-        shutil.copytree(each.path, folder, copy_function=os.link)
-        stored = stored_entry(run, RunFolder(folder).verdict() or {}, lag_ms)
-        entries.append(msgspec.structs.replace(entry_of(each, stored), command=replay_command(run.folder)))
+    for position, kept_run in enumerate(kept):
+        destination = run.folder if position == 0 else run.folder / FURTHER_RUNS / str(position)
+        shutil.copytree(kept_run.path, destination, copy_function=os.link)
+        stored = stored_entry(run, RunFolder(destination).verdict() or {}, lag_ms)
+        entries.append(msgspec.structs.replace(entry_of(kept_run, stored), command=replay_command(run.folder)))
     return entries
-
-
-def _search_verdict(tonights_outcomes: Sequence[trial.Outcome]) -> dict[str, Any]:
-    """Returns the result of a search in the form of a run's verdict.json."""
-    totals = SearchTotals()
-    for outcome in tonights_outcomes:
-        totals.add(outcome)
-    checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
-    return {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}
 
 
 def _search_command_for_user(run: PlannedRun, search: Search) -> str:

@@ -61,13 +61,16 @@ class Runners:
         batch = self._simulated.run(runs, self._tick) if simulated else self._run_real(runs)
         for run, result in batch:
             yield run, with_local_paths(run, result.entry)
-            if result.further and _is_cell_search(run):
+            if result.further and run.search and not run.search.is_for_bisection:
                 yield from _unpack_further_runs(run, result.further)
 
     def _run_real(self, runs: Iterable[PlannedRun]) -> Iterator[tuple[PlannedRun, RunResult]]:
         for run, result in self._real.run(map(self._on_start, runs), self._tick):
-            self._on_finish(run, result)
-            if _is_cell_search(run):
+            if result.cpu is not None and not any(each.search for each in self._running):
+                running = ceil(len(self._running) / self._machines)
+                self._real.concurrency = self._machines * affordable_jobs(result.cpu, running, self._max_per_machine)
+            self._running.remove(run)
+            if run.search and not run.search.is_for_bisection:
                 save_record(run, result.outcomes)
             if result.search_page:
                 page = f"{run.folder.name}.html"
@@ -82,19 +85,6 @@ class Runners:
             run = replace(run, search=run.search._replace(jobs=free_jobs))
         self._running.append(run)
         return run
-
-    def _on_finish(self, finished: PlannedRun, result: RunResult) -> None:
-        is_searching = any(run.search for run in self._running)
-        if result.cpu is not None and not is_searching:
-            running_per_machine = ceil(len(self._running) / self._machines)
-            jobs_per_machine = affordable_jobs(result.cpu, running_per_machine, self._max_per_machine)
-            self._real.concurrency = self._machines * jobs_per_machine
-        self._running.remove(finished)
-
-
-def _is_cell_search(run: PlannedRun) -> bool:
-    """Tells a cell's own search from one that a bisection runs, which has no record of earlier nights."""
-    return run.search is not None and run.search.record is not None
 
 
 @contextmanager

@@ -8,13 +8,16 @@ One bug usually trips several checkers. This file defines three types, reads the
 
 A signature's *name* is its system with the violated invariant or, if that is unknown, with the workload and the kind of
 anomaly. Its *details* are the crash site and the trigger. Runs and releases differ in what they know, so two fields
-*agree* if they are equal or one is unknown. Signatures are compared in three ways:
+*agree* if they are equal or one is unknown. Signatures are compared by:
 
     equal `group_key`   the name, details and `--expected` pattern are equal. This merges symptoms within a run
+    equal `name_key`    the same, without the pattern
+    equal `symptom`     the same thing went wrong, whatever the system, checker and trigger. Searches use this
     `has_name_of`       the name is equal and the details agree, as when two checkers find one invariant violated
     `may_be`            the checker and kind are equal, and the invariant and details agree, as when two runs have a
                         stale read and only one knows why
 
+Groups build on these: `includes` looks for one symptom, `matches` compares across nights, and `is_same` within one.
 A `run` argument is the content of run.json, of which only the system's name is used.
 """
 
@@ -450,7 +453,7 @@ def _makes_redundant(kept: FailureGroup, dropped: FailureGroup) -> bool:
     return kept.is_same(dropped) and all(kept.includes(symptom) for symptom in dropped.symptoms)
 
 
-def is_stall(symptom: Failure) -> bool:
+def is_simulated_stall(symptom: Failure) -> bool:
     """Returns True if the simulator found that the cluster made no progress."""
     return symptom.checker == SIMULATION and symptom.kind == "liveness"
 
@@ -459,7 +462,7 @@ def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
     """Folds the stalls and failed final checks of one run into its crash, or else into its first stall.
 
     A node that cannot restart keeps the cluster from healing, and a cluster that is stuck fails every later check."""
-    stalls = [group for group in groups if is_stall(group.primary)]
+    stalls = [group for group in groups if is_simulated_stall(group.primary)]
     crashes = [group for group in groups if group.primary.rule == CRASH]
     if not crashes and not stalls:
         return [*groups]
@@ -468,7 +471,7 @@ def _fold_consequences(groups: Sequence[FailureGroup]) -> list[FailureGroup]:
     def is_consequence(group: FailureGroup) -> bool:
         if group is root or group.primary.pattern != root.primary.pattern:
             return False
-        return is_stall(group.primary) or group.primary.kind == "quiescence"  # the kind of a failed final check
+        return is_simulated_stall(group.primary) or group.primary.kind == "quiescence"  # a failed final check
 
     combined = combine_groups([root, *filter(is_consequence, groups)])
     return [combined if group is root else group for group in groups if not is_consequence(group)]

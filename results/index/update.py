@@ -9,10 +9,10 @@ from __future__ import annotations
 import os
 import sqlite3
 import time
-from collections.abc import Callable, Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Iterable
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Final
 
 import msgspec
 
@@ -32,40 +32,29 @@ Progress = Callable[[int, int], None]
 """A callback that receives the number of runs read and the total."""
 
 
-class _RunDirectory(NamedTuple):
-    name: str
-    """Its name in the index, which is its path below the store or the nightly results."""
-    path: Path
-    changed_ns: int
-
-
 def update(connection: sqlite3.Connection, root: Path, progress: Progress, nightly: Path | None = None) -> None:
     """Indexes the new and changed runs, and drops the removed ones."""
     indexed_change_times = dict(connection.execute("SELECT name, changed_ns FROM runs"))
+    scans = [(root, _change_times(root))]
+    if nightly:
+        scans.append((nightly, _nightly_change_times(nightly)))
     run_names = set()
     to_read = []
-    for base, change_times in _scan(root, nightly):
+    for base, change_times in scans:
         for name, changed_ns in change_times.items():
             if changed_ns != _UNSETTLED and changed_ns == indexed_change_times.get(name):
                 run_names.add(name)
             elif is_run(base / name):
                 run_names.add(name)
-                to_read.append(_RunDirectory(name, base / name, changed_ns))
+                to_read.append((name, base / name, changed_ns))
 
     if removed_names := indexed_change_times.keys() - run_names:
-        with _transaction(connection):
-            for name in removed_names:
-                _remove(connection, name)
+        _save(connection, old=removed_names, new=())
     for start in range(0, len(to_read), BATCH):
         progress(start, len(to_read))
-        _reindex(connection, to_read[start : start + BATCH])
+        batch = to_read[start : start + BATCH]
+        _save(connection, old=[name for name, _, _ in batch], new=batch)
     progress(len(to_read), len(to_read))
-
-
-def _scan(root: Path, nightly: Path | None) -> Iterator[tuple[Path, dict[str, int]]]:
-    yield root, _change_times(root)
-    if nightly:
-        yield nightly, _nightly_change_times(nightly)
 
 
 def _nightly_change_times(root: Path) -> dict[str, int]:
@@ -95,20 +84,15 @@ def _change_times(root: Path) -> dict[str, int]:
     return change_times
 
 
-def _reindex(connection: sqlite3.Connection, directories: Sequence[_RunDirectory]) -> None:
-    runs = [read_entry(RunFolder(directory.path)) for directory in directories]  # before the index is locked
-    with _transaction(connection):
-        for directory in directories:
-            _remove(connection, directory.name)
-        for directory, run in zip(directories, runs, strict=True):
-            _add(connection, directory.name, directory.changed_ns, run)
-
-
-@contextmanager
-def _transaction(connection: sqlite3.Connection) -> Iterator[None]:
+def _save(connection: sqlite3.Connection, old: Iterable[str], new: Iterable[tuple[str, Path, int]]) -> None:
+    """Removes and adds runs in one transaction. Each new run is given by its name, path and change time."""
+    runs = [(name, changed_ns, read_entry(RunFolder(path))) for name, path, changed_ns in new]
     connection.execute("BEGIN IMMEDIATE")
     try:
-        yield
+        for name in old:
+            _remove(connection, name)
+        for name, changed_ns, run in runs:
+            _add(connection, name, changed_ns, run)
         connection.execute("COMMIT")
     except BaseException:
         with suppress(sqlite3.Error):  # some errors roll back automatically

@@ -10,6 +10,8 @@ Its *period* is the runs since it began or last came back. `compare_results` tak
    own counts take precedence, because a night keeps only a few of its runs.
 4. Describe each earlier failure that has not recurred as an `AbsentFailure`, with the *clean* runs that lack it.
 
+Across nights, failures are compared loosely (`matches`, `shows`), because nights differ in what they know of a cause.
+Within a night, `is_same` keeps a search's bugs apart. An example needs an equal `group_key`, so that it fits the title.
 A *short schedule* is the schedule to which a failure on real nodes was reduced, and which later nights replay.
 """
 
@@ -30,7 +32,7 @@ from raftstorm.results.analysis.failure_signature import (
     ObservedFailure,
     Severity,
     combine_groups,
-    is_stall,
+    is_simulated_stall,
     merge_groups,
     restore_groups,
     severity,
@@ -180,11 +182,14 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
         failures.append(_describe(group, current, origin, latest_bisection(group, all_results), is_expected))
     periods = absent_periods(current, earlier, expected)
     absent = [_absent_failure(period, expected) for period in periods if period.clean]
+    expected_by_cells = []
+    for run in current.conclusive:
+        expected_by_cells += restore_groups(run.expected) + restore_groups(run.tolerated)
     return Comparison(
         failures=sorted(failures, key=_urgency),
         absent=sorted(absent, key=lambda each: (each.more, each.failure)),
         regressions=confirmed_regressions(current, earlier),
-        unmatched=_unmatched_patterns(expected, groups, current.conclusive),
+        unmatched=[pattern for pattern in expected if not expected_groups(groups + expected_by_cells, [pattern])],
         system_names=display_names((run.tested.system, run.tested.name) for run in [*past_runs, *current.runs]),
     )
 
@@ -193,13 +198,6 @@ def _comparable_nights(current: NightlyResult, earlier: Sequence[NightlyResult])
     """Returns the runs of each earlier result whose cells ran again, with the same system."""
     cells = {(run.cell, run.tested.system) for run in current.conclusive}
     return [[run for run in result.conclusive if (run.cell, run.tested.system) in cells] for result in earlier]
-
-
-def _unmatched_patterns(patterns: Sequence[str], groups: list[FailureGroup], runs: Sequence[JournalEntry]) -> list[str]:
-    expected_by_cells = []
-    for run in runs:
-        expected_by_cells += restore_groups(run.expected) + restore_groups(run.tolerated)
-    return [pattern for pattern in patterns if not expected_groups(groups + expected_by_cells, [pattern])]
 
 
 # Step 1: merge failures.
@@ -228,7 +226,7 @@ def latest_bisection(group: FailureGroup, results: Sequence[NightlyResult]) -> B
     night, last_step = steps[-1]
     bisected_run = next((run for run in night.runs if run.shows(group)), None)
     period = latest_period(group, [result.conclusive for result in results])
-    return last_step if period is not None and bisected_run in period.affected else None
+    return last_step if period is not None and bisected_run in period.unfixed_runs else None
 
 
 def _is_about(step: Bisection, group: FailureGroup) -> bool:
@@ -246,7 +244,7 @@ def _merge_under_best_name(groups: Sequence[FailureGroup], steps: Sequence[Bisec
     def best_first(group: FailureGroup) -> tuple[bool, bool, int]:
         violates_invariant = bool(group.primary.rule)
         first_step = next(index for index, step in enumerate(steps) if _is_about(step, group))
-        return not violates_invariant, is_stall(group.primary), first_step  # the last keeps the name stable
+        return not violates_invariant, is_simulated_stall(group.primary), first_step  # the last keeps the name stable
 
     return combine_groups(sorted(groups, key=best_first))
 
@@ -267,6 +265,9 @@ def _find_origin(
     past_runs: Sequence[JournalEntry],
     comparable_nights: Sequence[Sequence[JournalEntry]],
 ) -> _Origin:
+    """Returns KNOWN or BACK for a failure that has occurred before, and otherwise FOUND, NEW or RARE.
+
+    `past_runs` has all earlier cells. Only those that still run, in `comparable_nights`, can show a fix."""
     failing_tonight = _failing_runs(group, current.conclusive)
     past_evidence = [run for run in past_runs if run.could_show(group)]
     failing_before = [run for run in past_evidence if run.shows(group)]

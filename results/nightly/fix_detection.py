@@ -38,19 +38,19 @@ class FailurePeriod:
     """The runs since a failure began, or since it last came back, in the cells where it occurs."""
 
     group: FailureGroup
-    affected: list[JournalEntry]
-    """The runs up to the last nightly run with the failure, and later ones of the same versions."""
+    unfixed_runs: list[JournalEntry]
+    """All runs, passing or failing, up to the last night with the failure, and later ones of the same versions."""
     clean: list[JournalEntry] = field(default_factory=list)
     """The runs of other versions since then."""
 
     @property
     def failing(self) -> list[JournalEntry]:
-        return [run for run in self.affected if run.shows(self.group)]
+        return [run for run in self.unfixed_runs if run.shows(self.group)]
 
     @property
     def schedule(self) -> ShortSchedule | None:
         """The failure's most recently replayed short schedule, if it has one."""
-        return next((run.schedule for run in reversed(self.affected) if run.replays(self.group)), None)
+        return next((run.schedule for run in reversed(self.unfixed_runs) if run.replays(self.group)), None)
 
     @property
     def evidence(self) -> Evidence:
@@ -69,7 +69,7 @@ class FailurePeriod:
         return min(regular, replays, key=lambda evidence: evidence.runs_missing)
 
     def _count_regular_runs(self) -> tuple[int, int]:
-        """Returns how many of the affected regular runs failed, and how many there are.
+        """Returns how many of the regular runs before a fix failed, and how many there are.
 
         A simulated seed counts once. Repeating the seeds that failed would otherwise raise the failure rate, and so
         too few clean runs would seem to prove a fix."""
@@ -80,7 +80,7 @@ class FailurePeriod:
             real_runs = [run for run in regular_runs if not run.simulated]
             return len(simulated_seeds) + len(real_runs)
 
-        return count(self.failing), count(self.affected)
+        return count(self.failing), count(self.unfixed_runs)
 
     @property
     def runs_missing(self) -> int:
@@ -108,7 +108,7 @@ class FailurePeriod:
         failing_versions = known_versions(self.failing)
         for run in runs:
             if version_key(run.tested) in failing_versions and not self.fails_every_run:
-                self.affected.append(run)
+                self.unfixed_runs.append(run)
             else:
                 self.clean.append(run)
 
@@ -139,8 +139,8 @@ def latest_period(group: FailureGroup, nights: Sequence[Sequence[JournalEntry]])
             period = FailurePeriod(group, [*same_versions, *runs])
         elif period.returns_in(failing):  # it is back after a fix
             period = FailurePeriod(group, runs)
-        else:  # it was never fixed, so the clean runs were affected too
-            period = FailurePeriod(group, [*period.affected, *period.clean, *runs])
+        else:  # it was never fixed, so the clean runs passed by chance
+            period = FailurePeriod(group, [*period.unfixed_runs, *period.clean, *runs])
         earlier += runs
     return period
 

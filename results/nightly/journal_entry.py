@@ -98,12 +98,16 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
 
     @property
     def produced(self) -> set[tuple[str, ...]]:
-        """The symptoms of the schedule's bug: the target of the reduction, and any that half of its runs showed."""
-        target = {self.group.primary.symptom}
-        frequent = [failure for failure, share in self.symptoms if share >= 1 / 2]
-        if _has_two_anomalies_in_one_workload(frequent):  # the faults probably set off a second bug
-            return target
-        return target | {failure.symptom for failure in frequent}
+        """The symptom for which it was reduced, and those that at least half of its runs have shown.
+
+        Two different anomalies in one workload suggest that the faults set off two bugs. Then only the symptom for
+        which it was reduced counts."""
+        usual = [each for each, share in self.symptoms if share >= 1 / 2]
+        anomalies = {(each.workload, each.symptom) for each in usual if each.workload and each.kind != UNCLASSIFIED}
+        workloads = {workload for workload, _ in anomalies}
+        if len(anomalies) > len(workloads):
+            return {self.group.primary.symptom}
+        return {self.group.primary.symptom, *(each.symptom for each in usual)}
 
     def of_system(self, system: str) -> ShortSchedule:
         """Returns a copy whose signatures name this system. A night needs the name, and a search leaves it empty."""
@@ -117,14 +121,6 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
         if not self.runs:
             return f"{self.size}; its rate was not measured"
         return f"{self.size}; fails in {self.failed} of {plural(self.runs, 'run')}"
-
-
-def _has_two_anomalies_in_one_workload(failures: Iterable[Failure]) -> bool:
-    by_workload: dict[str, set[tuple[str, ...]]] = {}
-    for failure in failures:
-        if failure.workload and failure.kind != UNCLASSIFIED:
-            by_workload.setdefault(failure.workload, set()).add(failure.symptom)
-    return any(len(symptoms) > 1 for symptoms in by_workload.values())
 
 
 class SearchFinding(msgspec.Struct, frozen=True):

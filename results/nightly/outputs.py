@@ -135,8 +135,11 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     if uncovered := result.uncovered_assertions(MAX_DETAILED):
         blocks.append(f"**Coverage:** {_escape(uncovered)}")
     blocks += map(_escape, text_summary.git_problems(result))
-    if table := _summary_table(result, comparison):
-        blocks.append(table)
+    failures, absent, regressions = text_summary.summary_rows(comparison)
+    reproductions = [text_summary.reproduction_row(reproduction) for reproduction in result.reproductions()]
+    if rows := failures + absent + regressions + reproductions:
+        table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
+        blocks.append("\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table))
     if unmatched := text_summary.unmatched_patterns(comparison):
         blocks.append(_escape(unmatched))
     blocks += map(_escape, text_summary.covered_circumstances(comparison))
@@ -149,16 +152,6 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
         items = (f"- {plural(count, 'run')} of {_escape(reason)}" for reason, count in reasons)
         blocks += ["### Inconclusive runs", "\n".join(items)]
     return _encode(blocks)
-
-
-def _summary_table(result: NightlyResult, comparison: Comparison) -> str | None:
-    failures, absent, regressions = text_summary.summary_rows(comparison)
-    reproductions = [text_summary.reproduction_row(reproduction) for reproduction in result.reproductions()]
-    rows = failures + absent + regressions + reproductions
-    if not rows:
-        return None
-    table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
-    return "\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table)
 
 
 def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:

@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.results.analysis.cause.direct_violations import CRASH
-from raftstorm.results.analysis.failure_signature import is_stall
+from raftstorm.results.analysis.failure_signature import is_simulated_stall
 from raftstorm.results.analysis.metrics import THROUGHPUT
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision
 from raftstorm.results.nightly.reader import NightlyResult
@@ -75,7 +75,8 @@ def _by_cell(results: Iterable[NightlyResult]) -> dict[str, list[JournalEntry]]:
     runs: dict[str, list[JournalEntry]] = {}
     for result in results:
         for run in result.conclusive:
-            if run.figures and not any(each.failure.rule == CRASH or is_stall(each.failure) for each in run.failures):
+            symptoms = (observed.failure for observed in run.failures)
+            if run.figures and not any(symptom.rule == CRASH or is_simulated_stall(symptom) for symptom in symptoms):
                 runs.setdefault(run.cell, []).append(run)
     return runs
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -61,7 +61,14 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
         *map(reproduction_row, result.reproductions()),
     ]
     lines = [f"{headline(result, comparison)}. {format_counts(result.runs)}."]
-    lines += _coverage_lines(result)
+    if gaps := result.coverage_gaps():
+        more = [f"{len(gaps) - MAX_OTHER_ROWS} more in index.html"] if len(gaps) > MAX_OTHER_ROWS else []
+        lines.append(f"Not fully checked: {'; '.join(gaps[:MAX_OTHER_ROWS] + more)}.")
+        if reasons := inconclusive_reasons(result):
+            most_frequent, _ = reasons[0]
+            lines.append(f"Reason: {most_frequent}")
+    if uncovered := result.uncovered_assertions(MAX_OTHER_ROWS):
+        lines.append(f"Coverage: {plain(uncovered, 400)}")
     lines += _align(rows)
     lines += git_problems(result)
     if unmatched := unmatched_patterns(comparison):
@@ -74,17 +81,6 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     if any(each.failure for each in result.reproductions()):
         lines.append(f"Details of the expected failures: {portable_path(result.folder / 'index.html')}")
     return "\n".join(lines)
-
-
-def _coverage_lines(result: NightlyResult) -> Iterator[str]:
-    if gaps := result.coverage_gaps():
-        more = f"; {len(gaps) - MAX_OTHER_ROWS} more in index.html" if len(gaps) > MAX_OTHER_ROWS else ""
-        yield f"Not fully checked: {'; '.join(gaps[:MAX_OTHER_ROWS])}{more}."
-        if reasons := inconclusive_reasons(result):
-            most_frequent, _ = reasons[0]
-            yield f"Reason: {most_frequent}"
-    if uncovered := result.uncovered_assertions(MAX_OTHER_ROWS):
-        yield f"Coverage: {plain(uncovered, 400)}"
 
 
 def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:

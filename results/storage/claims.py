@@ -140,10 +140,7 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     def events(self) -> tuple[Claim, ...]:
         """The most relevant events of the account, in order of time, but with the failure itself last."""
         relevant = (self.account or self.log_lines)[:MAX_EVENTS]
-        by_time = sorted(relevant, key=lambda event: event.moment_ns)
-        preceding = [event for event in by_time if event.fact != FAILURE]
-        failures = [event for event in by_time if event.fact == FAILURE]
-        return (*preceding, *failures)
+        return tuple(sorted(relevant, key=lambda event: (event.fact == FAILURE, event.moment_ns)))
 
 
 def cause(rule: str, claims: Sequence[Claim], anomalies: Sequence[int] = ()) -> Cause:

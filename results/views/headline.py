@@ -74,15 +74,26 @@ def headlines(checked: AnyVerdict) -> list[Headline]:
 def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> Headline:
     """Describes the anomaly at `position` in a verdict's list of anomalies."""
     anomaly = verdict.anomalies[position]
+    key = "" if anomaly.key is None else f" on {plain(anomaly.key, 200)}"
+    expected = " (expected)" if anomaly.expected else ""
     cause = next((cause for cause in causes if position in cause.anomalies), None)
-    unexplained = _describe_anomaly(verdict, anomaly, cause)
+    if crash := _crash_headline(anomaly, cause):
+        title, text = crash
+    else:
+        title = _headline_title(anomaly)
+        text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)  # only a history file has a source
+    unexplained = Headline(title + key + expected, text, amount=amount_of(anomaly, verdict, cause))
+
     if cause is None:
         return unexplained
-    if cause.text == anomaly.text:
+    if cause.text == anomaly.text:  # the checker's own text already states the cause
         return replace(unexplained, events=cause.events)
-    if not cause.is_known and position != cause.anomalies[0]:  # an unknown cause describes only its first anomaly
-        return replace(unexplained, cause=_general_claims(cause, anomaly))
-    return replace(
+    # All unexplained anomalies share one cause, which is worded for the first. The others get just its opening claim,
+    # and only if that is about no particular event, as in "not known" or "This run is reduced to".
+    if not cause.is_known and position != cause.anomalies[0]:
+        is_general = cause.is_missing or cause.claims[0].fact == REDUCED or not cause.account
+        return replace(unexplained, cause=cause.claims[:1] if is_general and not is_declared_failure(anomaly) else ())
+    return replace(  # the cause is known, or is worded for this very anomaly
         unexplained,
         cause=cause.brief,
         events=cause.events,
@@ -93,59 +104,26 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     )
 
 
-def _describe_anomaly(verdict: StoredVerdict, anomaly: StoredAnomaly, cause: Cause | None) -> Headline:
-    if _is_crash(anomaly):
-        title = _crash_title(anomaly, cause)
-        text = crash_error(anomaly, short_error) or _describe_exit(anomaly)
-    else:
-        title = _headline_title(anomaly)
-        text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)  # only a history file has a source
-    if anomaly.key is not None:
-        title += f" on {plain(anomaly.key, 200)}"
-    if anomaly.expected:
-        title += " (expected)"
-    return Headline(title, text, amount=amount_of(anomaly, verdict, cause))
-
-
-def _general_claims(cause: Cause, anomaly: StoredAnomaly) -> Sequence[Claim]:
-    """Returns a cause's opening claim if it is about no particular event, as "not known" is."""
-    if is_declared_failure(anomaly):
-        return ()
-    is_general = cause.is_missing or cause.claims[0].fact == REDUCED or not cause.account
-    return cause.claims[:1] if is_general else ()
-
-
 def _notes(cause: Cause, fact: str) -> list[str]:
     return [plain(note.text, 600) for note in cause.notes if note.fact == fact]
 
 
-def _is_crash(anomaly: StoredAnomaly) -> bool:
-    if "site" not in anomaly.details:
-        return False
-    return bool(crash_error(anomaly, short_error) or _how_it_exited(anomaly))
-
-
-def _how_it_exited(anomaly: StoredAnomaly) -> str:
-    """Returns a phrase such as "exited with code 1", or "" if the server did not exit."""
-    return plain(anomaly.details.get("how") or "", 400)
-
-
-def _crash_title(anomaly: StoredAnomaly, cause: Cause | None) -> str:
+def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, str] | None:
+    """Returns a title such as "n1 cannot restart" and the error, if the anomaly has the details of a crash."""
+    error = crash_error(anomaly, short_error)
+    how = plain(anomaly.details.get("how") or "", 400)  # such as "exited with code 1", or empty if it did not exit
+    if "site" not in anomaly.details or not (error or how):
+        return None
     if cause is not None and cause.circumstance == CANNOT_RESTART:
         verb = "cannot restart"
     else:
-        verb = "crashed" if _how_it_exited(anomaly) else "failed"
-    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('version_change', '')}"
-    return plain(title.strip(), 600)
-
-
-def _describe_exit(anomaly: StoredAnomaly) -> str:
+        verb = "crashed" if how else "failed"
+    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('version_change', '')}".strip()
     lines = [line for line in map(str, listing(anomaly.details.get("log"))) if line]
-    exit_code = whole(anomaly.details.get("exit_code")) or 0
     # A code from 128 on means that a signal ended the process, which has nothing to do with its last log line.
-    if lines and 0 < exit_code < 128:
-        return f'it {_how_it_exited(anomaly)} after logging "{log_message(lines[-1])}"'
-    return f"it {_how_it_exited(anomaly)}"
+    exited_by_itself = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128
+    ending = f'it {how} after logging "{log_message(lines[-1])}"' if lines and exited_by_itself else f"it {how}"
+    return plain(title, 600), error or ending
 
 
 def _headline_title(anomaly: StoredAnomaly) -> str:

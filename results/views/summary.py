@@ -251,15 +251,11 @@ def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Seque
     text = f"{availability_text.share_text(served / total)} of operations served, longest gap {gap}"
     if worst in groups:
         text += f" in group {plain(worst.name, 40)}"
-    if _gap_ends_after_main_phase(worst, phases):
+    main_end_ns = next((phase.end for phase in phases if phase.name == "main"), None)
+    gap_end_s = (worst.longest_gap_from_s or 0) + (worst.longest_gap_s or 0)
+    if main_end_ns is not None and gap_end_s > main_end_ns / 1e9 + 1:
         text += ", which lasted beyond the main phase"
     return text
-
-
-def _gap_ends_after_main_phase(row: Served, phases: Sequence[Phase]) -> bool:
-    main_end_ns = next((phase.end for phase in phases if phase.name == "main"), None)
-    gap_end_s = (row.longest_gap_from_s or 0) + (row.longest_gap_s or 0)
-    return main_end_ns is not None and gap_end_s > main_end_ns / 1e9 + 1
 
 
 def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:

@@ -133,20 +133,13 @@ def _covering_labels(suspects: Iterable[Labels]) -> list[str]:
         if is_covered or not suspect:
             continue
         suspects_with.update(suspect.keys())
-        new_label = _choose_label(suspect, suspects_with)
-        for old_label, earlier_suspect in list(avoided.items()):
-            if new_label in earlier_suspect:  # the new label covers that episode too
-                del avoided[old_label]
+        narrowest = next(iter(suspect))
+        needed = {label: EPISODES_TO_AVOID[level] for label, level in suspect.items() if level in EPISODES_TO_AVOID}
+        new_label = next((label for label in needed if suspects_with[label] >= needed[label]), narrowest)
+        # A wider label replaces those of the earlier episodes that it covers.
+        avoided = {label: earlier for label, earlier in avoided.items() if new_label not in earlier}
         avoided[new_label] = suspect
     return list(avoided)
-
-
-def _choose_label(suspect: Labels, suspects_with: Counter[str]) -> str:
-    """Returns the first label that enough suspects share, or else the narrowest label."""
-    for label, level in suspect.items():
-        if level in EPISODES_TO_AVOID and suspects_with[label] >= EPISODES_TO_AVOID[level]:
-            return label
-    return next(iter(suspect))
 
 
 def workload_label(name: str) -> str:

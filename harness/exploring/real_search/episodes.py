@@ -3,6 +3,9 @@
 A `Row` is one experiment. Its steps (schedule.py) are a list of faults to inject or `Heal`, seconds to let pass, and
 conditions to wait for, such as `timing.failed_over`. Faults that are still active at the end are healed then.
 
+A `trigger` is a fault made of strikes. Each `strike(event, action, seconds)` waits for an event and then acts. The
+events APPLIED and HEALED are the start and end of the previous action. ABSENT is a node that a fault has taken away.
+
 Each row belongs to a *family* of similar rows. The families share the time equally, so a new row takes time only from
 its own family.
 """
@@ -219,13 +222,14 @@ def _rows_of_kinds(space: SearchSpace) -> Iterator[Row]:
     for name, kind in space.kinds.items():
         if stage_of(kind):  # such as an upgrade, which the planner adds to every run
             continue
-        family = "network fault" if effects_of_kind(kind) & NETWORK_EFFECTS else "node fault"
         if name in space.own_kinds:
             family = "the system's own fault"
             yield Row(family, f"inject {name} during a failover", partial(_with_failover, name))
+        else:
+            family = "network fault" if effects_of_kind(kind) & NETWORK_EFFECTS else "node fault"
         for role in dict.fromkeys(map(role_of_variant, kind.variants)):
             steps = partial(single_fault, name, role=role)
-            if role != NO_ROLE:
+            if role != NO_ROLE:  # the role then decides the family, whatever the kind
                 # An application has many roles, and its time is better spent on the calls between them.
                 where = "another role" if space.keeps_data_elsewhere else role
                 yield Row(f"fault in {where}", f"inject {name} in {role}", steps, needs_leader=False)

@@ -137,14 +137,15 @@ class Planner:
         """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
         episodes = []
         interval_s = self._context.space.plan.experiment.nemesis_interval or 0.0
-        while length_s > 0:
-            episode = self.choose_episode(limit_s)
-            if episode is None:
-                break
+        while length_s > 0 and (episode := self.choose_episode(limit_s)):
             self.count(episode)
             length_s -= interval_s + self._expected_s(episode)
             episodes.append(episode)
-        episodes = self._in_playing_order(episodes)
+        if not self._context.is_application:
+            # Restarts come last, because they would wipe out a wrong state in a server's memory before it shows.
+            episodes.sort(key=self._restarts_servers)
+        for position, required in enumerate(self._episodes_for_every_node()):  # they alternate with the other episodes
+            episodes.insert(2 * position, required)
         # Each episode but the first begins with the user's interval.
         return episodes[:1] + [episode._replace(steps=[interval_s, *episode.steps]) for episode in episodes[1:]]
 
@@ -199,16 +200,6 @@ class Planner:
         pauses_s = sum(step for step in episode.steps if isinstance(step, float))
         conditions = [step for step in episode.steps if isinstance(step, Condition)]
         return max(MIN_EPISODE_S, pauses_s + max(1, len(conditions)) * self._context.timing.outage_s)
-
-    def _in_playing_order(self, chosen: Sequence[Episode]) -> list[Episode]:
-        """Orders the chosen episodes, and alternates them with those that every run must have."""
-        episodes = list(chosen)
-        if not self._context.is_application:
-            # Restarts come last, because they would wipe out a wrong state in a server's memory before it shows.
-            episodes.sort(key=self._restarts_servers)
-        for position, required in enumerate(self._episodes_for_every_node()):
-            episodes.insert(2 * position, required)
-        return episodes
 
     def _restarts_servers(self, episode: Episode) -> bool:
         """Returns True if an episode has a crash, or a trigger (a fault with `actions`), which may cause one."""

@@ -141,7 +141,8 @@ class SearchSpace:
 
     def _allows(self, fault: Fault, replicas: Sequence[str]) -> bool:
         if fault.actions:  # it is a trigger
-            return self._allows_trigger(fault)
+            needs_disk = any(step.disk_call for step in parse_steps(fault.details or {}))
+            return self.actions.keys() >= set(fault.actions) and (self.has_faulty_disks or not needs_disk)
         kind = self.kinds.get(fault.kind)
         if kind is None:
             return False
@@ -151,12 +152,6 @@ class SearchSpace:
             return False
         nodes = [*replicas, *self.plan.topology.supporting_nodes]
         return self._may_target(fault.kind, fault.details) and _accepts(kind, fault.details, nodes)
-
-    def _allows_trigger(self, trigger: Fault) -> bool:
-        waits_for_disk = any(step.disk_call for step in parse_steps(trigger.details or {}))
-        if waits_for_disk and not self.has_faulty_disks:
-            return False
-        return all(action in self.actions for action in trigger.actions)
 
     def _may_target(self, kind: str, details: Mapping[str, Any]) -> bool:
         """Returns whether the nodes and links in a fault's details keep to the roles that the user has allowed."""
@@ -196,6 +191,7 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
     plan, notice = _choose_backend(options)
     options = {**options, "cluster": plan.experiment.cluster}
     plan, kinds = _choose_faults(options, plan)
+    fixed_size = plan.backend.provides_servers or plan.experiment.inventory or isinstance(plan.system, AssignsRoles)
     space = SearchSpace(
         options=options,
         plan=plan,
@@ -203,7 +199,7 @@ def read_space(options: Mapping[str, Any]) -> tuple[SearchSpace, str]:
         kinds=kinds,
         actions=_actions(kinds, plan),
         settings=_safe_settings(plan.system, options.get("param", ())),
-        resizable=not _has_fixed_size(plan),
+        resizable=not fixed_size,
     )
     return space, notice
 
@@ -235,10 +231,6 @@ def _choose_faults(options: Mapping[str, Any], plan: Plan) -> tuple[Plan, dict[s
         plan, _ = prepare_plan({**options, "nemesis": _default_faults(plan, excluded) or [NONE]})
     kinds = {name: without_effects(kind, excluded) for name, kind in plan.kinds.items() if not is_triggered(kind)}
     return plan, {name: kind for name, kind in kinds.items() if kind is not None}
-
-
-def _has_fixed_size(plan: Plan) -> bool:
-    return plan.backend.provides_servers or bool(plan.experiment.inventory) or isinstance(plan.system, AssignsRoles)
 
 
 def _actions(kinds: Mapping[str, FaultKind], plan: Plan) -> dict[str, str]:

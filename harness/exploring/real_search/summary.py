@@ -137,38 +137,19 @@ def _family_totals(runs: Sequence[Reach]) -> dict[str, FamilyTotal]:
 
 def item_rows(outcomes: Sequence[Outcome]) -> list[ItemRow]:
     """Returns a row for each event that items.py lists, that a trigger has waited for, or at which one has fired."""
-    runs = _measured(outcomes)
-    situations = _most_common_situations(outcomes)
-    armed = _armed_actions(runs)
-    fired = _fired_at_listed_events(runs)
-    events = {*situations, *armed, *map(without_unsynced, fired)}
-    rows = []
-    for event in sorted(events, key=_table_order):
-        never_fired = sorted(armed[event] - fired[event].keys())
-        rows.append(ItemRow(event, situations.get(event, ""), dict(fired[event]), never_fired))
-    return rows
-
-
-def _most_common_situations(outcomes: Sequence[Outcome]) -> dict[str, str]:
-    counts_by_event = count_situations(observed(outcomes))
-    return {event: max(counts, key=counts.__getitem__) for event, counts in counts_by_event.items()}
-
-
-def _armed_actions(runs: Sequence[Reach]) -> defaultdict[str, set[str]]:
-    armed = defaultdict(set)
-    for run in runs:
-        for event, action in run.armed:
-            armed[event].add(action)
-    return armed
-
-
-def _fired_at_listed_events(runs: Sequence[Reach]) -> defaultdict[str, Counter[str]]:
-    """Counts a strike at a crash point once for the bare call, and once for the call with each unsynced change."""
-    fired: defaultdict[str, Counter[str]] = defaultdict(Counter)
-    for raw_event, actions in _fired_actions(runs).items():
+    runs = observed(outcomes)
+    situations = {event: max(counts, key=counts.__getitem__) for event, counts in count_situations(runs).items()}
+    armed = sorted({pair for run in runs for pair in run.reach.armed})
+    fired: dict[str, Counter[str]] = defaultdict(Counter)
+    for raw_event, actions in _fired_actions([run.reach for run in runs]).items():
         for event in listed_events(raw_event):
             fired[event].update(actions)
-    return fired
+    events = {*situations, *(event for event, _ in armed), *map(without_unsynced, fired)}
+    rows = []
+    for event in sorted(events, key=_table_order):
+        never_fired = [action for awaited, action in armed if awaited == event and action not in fired[event]]
+        rows.append(ItemRow(event, situations.get(event, ""), dict(fired[event]), never_fired))
+    return rows
 
 
 def _table_order(event: str) -> tuple[int, str]:

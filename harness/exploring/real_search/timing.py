@@ -129,14 +129,19 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     all_runs = [run.reach for run in runs]
     with_same_settings = [run.reach for run in runs if run.changed == changed and run.reach.failovers_s]
     recent = (with_same_settings or all_runs)[-RECENT_RUNS:]
-    failover_s, timeout_s = _failover_and_timeout_s(recent, has_same_settings=bool(with_same_settings))
+    measured_s = [seconds for run in recent for seconds in run.failovers_s]
+    failover_s = max(MIN_FAILOVER_S, median_high(measured_s)) if measured_s else DEFAULT_FAILOVER_S
+    min_timeout_s = 0.0
+    if measured_s and not with_same_settings:
+        failover_s *= UNMEASURED_FACTOR
+        min_timeout_s = CALIBRATION_S[0]
 
-    saturated = _saturated_runs(recent, all_runs)
+    saturated = _saturated(recent) or _saturated(all_runs) or recent
     latencies_s = [run.latency_s for run in saturated if run.latency_s is not None]
     write_rates = [run.writes / max(run.seconds - run.stalled_s, 1.0) for run in saturated]
     return Timing(
         failover_s=failover_s,
-        timeout_s=timeout_s,
+        timeout_s=max(round(1.0 + 2.5 * failover_s, 3), min_timeout_s),
         latency_s=median(latencies_s) if latencies_s else DEFAULT_LATENCY_S,
         served_per_s=max((run.served_per_s for run in saturated), default=inf),
         writes_per_s=median(write_rates) if write_rates else DEFAULT_WRITES_PER_S,
@@ -144,24 +149,6 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
     )
 
 
-def _failover_and_timeout_s(runs: Sequence[Reach], *, has_same_settings: bool) -> tuple[float, float]:
-    measured_s = [seconds for run in runs for seconds in run.failovers_s]
-    if not measured_s:
-        return DEFAULT_FAILOVER_S, _timeout_s(DEFAULT_FAILOVER_S)
-    failover_s = max(MIN_FAILOVER_S, median_high(measured_s))
-    if has_same_settings:
-        return failover_s, _timeout_s(failover_s)
-    assumed_s = failover_s * UNMEASURED_FACTOR
-    return assumed_s, max(_timeout_s(assumed_s), CALIBRATION_S[0])  # wait at least as long as a calibration
-
-
-def _timeout_s(failover_s: float) -> float:
-    return round(1.0 + 2.5 * failover_s, 3)
-
-
-def _saturated_runs(recent: list[Reach], all_runs: list[Reach]) -> list[Reach]:
-    """Returns the runs that best show how much the cluster can serve: those under full load on fast links, if any."""
-    for runs in (recent, all_runs):
-        if saturated := [run for run in runs if not run.background]:  # a background limits the load or adds latency
-            return saturated
-    return recent
+def _saturated(runs: Iterable[Reach]) -> list[Reach]:
+    """Returns the runs under full load on fast links. Only those show how much the cluster can serve."""
+    return [run for run in runs if not run.background]

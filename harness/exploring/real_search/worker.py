@@ -23,7 +23,7 @@ from raftstorm.harness.errors import CannotRun, PluginError, RaftstormError
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
 from raftstorm.harness.exploring.bugs import DELETED_VALUE
-from raftstorm.harness.exploring.real_search.reach import Reach, faults_by_episode, measure
+from raftstorm.harness.exploring.real_search.reach import faults_by_episode, measure
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.trial import (
     Finding,
@@ -212,6 +212,12 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     else:
         search_verdict = Verdict.VALID
 
+    reach = None
+    if not trial.is_for_shrinker:  # the search learns nothing from such a trial
+        reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
+    if reach is not None:
+        families = tuple(trial.families)
+        reach = msgspec.structs.replace(reach, families=families, background=trial.background, avoided=trial.avoided)
     if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
         trial = replace(trial, choices={**trial.choices, "services": services})
     return trial.outcome(
@@ -222,7 +228,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         counts=coverage_counts(results),
         shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
-        reach=_reach(trial, verdict, folder),
+        reach=reach,
     )
 
 
@@ -235,16 +241,6 @@ def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple
     if missing_counts and cut_off.issuperset(missing_counts):
         return (), {}
     return unknown_reasons(results), {name: count for name, count in missing_counts.items() if name not in cut_off}
-
-
-def _reach(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Reach | None:
-    if trial.is_for_shrinker:  # the search learns nothing from such a trial
-        return None
-    reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
-    if reach is None:
-        return None
-    families = tuple(trial.families)
-    return msgspec.structs.replace(reach, families=families, background=trial.background, avoided=trial.avoided)
 
 
 def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> list[Finding]:

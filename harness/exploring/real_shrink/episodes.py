@@ -11,8 +11,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import zip_longest
-from math import inf
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 from raftstorm.checkers.fault_effects import ABSENCES, Effect, Effects
 from raftstorm.checkers.formatting.plural import plural
@@ -43,16 +42,13 @@ class ScriptedEpisode(NamedTuple):
     """Its name, or else a description of its faults. Episodes of the same kind can replace each other."""
     faults: tuple[ScriptedFault, ...]
     """The `note` of each is its id in the recorded run, such as "f3"."""
-    length_s: float
-    """The time on the schedule's clock until the next episode."""
+    length_s: float = 0.0
+    """Scheduled time until the next episode, without waits for conditions. `play` spaces episodes by it."""
     is_background: bool = False
     took_s: float = 1.0
-    """The time that it took in the recorded run, with its waits."""
+    """Real time, with those waits, which recording.py measures. It decides how many repetitions fit into a trial."""
     loads: tuple[TimedCommand, ...] = ()
     """Its changes of the request rate. Each is followed by one that restores the rate."""
-
-    def fault_with_id(self, fault_id: str) -> ScriptedFault:
-        return next(fault for fault in self.faults if fault.note == fault_id)
 
     @property
     def start_s(self) -> float:
@@ -70,14 +66,14 @@ def split_episodes(script: Script) -> list[ScriptedEpisode]:
     faults = [replace(fault, note=f"f{number}") for number, fault in enumerate(ordered, start=1)]
     has_names = any(fault.episode for fault in faults)
     grouping = _group_by_name(faults) if has_names else _group_by_overlap(faults)
-    episodes = [ScriptedEpisode(_kind_of(group), tuple(group), 0.0) for group in grouping.episodes]
+    episodes = [ScriptedEpisode(_kind_of(group), tuple(group)) for group in grouping.episodes]
     if has_names:
-        episodes = _with_loads(episodes, loads_of(script))
+        _add_loads(episodes, loads_of(script))
     backgrounds = [
-        ScriptedEpisode(f"{_describe(fault)} throughout", (fault,), 0.0, is_background=True)
+        ScriptedEpisode(f"{_describe(fault)} throughout", (fault,), is_background=True)
         for fault in grouping.backgrounds
     ]
-    return _with_lengths(episodes) + backgrounds
+    return _with_lengths(episodes) + backgrounds  # lengths come last, since they depend on the next episode's loads
 
 
 def _group_by_name(faults: Sequence[ScriptedFault]) -> _Grouping:
@@ -126,7 +122,7 @@ def _with_lengths(episodes: Sequence[ScriptedEpisode]) -> list[ScriptedEpisode]:
 
 
 def loads_of(script: Script) -> list[TimedCommand]:
-    loads = [entry for entry in script.timed_commands if isinstance(entry.command, Load)]
+    loads = [each for each in script.timed_commands if isinstance(each.command, Load)]
     return sorted(loads, key=lambda load: load.at_s)
 
 
@@ -135,17 +131,13 @@ def _load_periods(loads: Sequence[TimedCommand]) -> Iterable[tuple[TimedCommand,
     return zip(loads[::2], loads[1::2], strict=False)
 
 
-def _with_loads(episodes: Sequence[ScriptedEpisode], loads: Sequence[TimedCommand]) -> list[ScriptedEpisode]:
-    """Gives each change of the rate to the episode that restores the rate. The change may precede its first fault."""
-    result = []
-    for episode, following in zip_longest(episodes, episodes[1:]):
-        end_s = following.faults[0].at_s if following else inf
-        own_loads: list[TimedCommand] = []
-        for change, restoration in _load_periods(loads):
-            if episode.faults[0].at_s <= restoration.at_s < end_s:
-                own_loads += [change, restoration]
-        result.append(episode._replace(loads=tuple(own_loads)))
-    return result
+def _add_loads(episodes: list[ScriptedEpisode], loads: Sequence[TimedCommand]) -> None:
+    """Adds each change of the rate to the episode that restores it, in place. It may precede that episode's faults."""
+    for change, restoration in _load_periods(loads):
+        begun = [position for position, each in enumerate(episodes) if each.faults[0].at_s <= restoration.at_s]
+        if begun:
+            owner = episodes[begun[-1]]
+            episodes[begun[-1]] = owner._replace(loads=(*owner.loads, change, restoration))
 
 
 def _end_s(faults: Iterable[ScriptedFault]) -> float:
@@ -159,68 +151,48 @@ def _describe(fault: ScriptedFault) -> str:
         return ", ".join(dict.fromkeys(f"{step.get('do')} on {step.get('on')}" for step in details[STEPS]))
     if details.keys() == {"links", "delay_s"}:
         return "slow links"
-    targets = [re.sub(r"\d+", "*", name).replace("follower-*", "follower") for name in _target_names(details)]
-    words = [fault.kind, fault.variant, *dict.fromkeys(targets)]
-    return " ".join(word for word in words if word)
-
-
-def _target_names(details: Mapping[str, Any]) -> Iterable[str]:
-    """Yields names such as "n1" for a node, "n1+n2" for a group, and "n1->n2" for a link."""
+    targets: Sequence[object] = next((details[key] for key in ("nodes", "groups", "links") if details.get(key)), [])
     separator = "->" if "links" in details else "+"
-    for key in ("nodes", "groups", "links"):
-        if details.get(key):
-            for target in details[key]:
-                yield separator.join(map(str, target)) if isinstance(target, list) else str(target)
-            return
+    names = [separator.join(map(str, each)) if isinstance(each, list) else str(each) for each in targets]
+    roles = dict.fromkeys(re.sub(r"\d+", "*", name).replace("follower-*", "follower") for name in names)
+    return " ".join(filter(None, (fault.kind, fault.variant, *roles)))
 
 
 def outage_alone(
-    episode: ScriptedEpisode, fault_id: str, lasted_s: float, effects: Mapping[str, Effects]
+    episode: ScriptedEpisode, fault_id: str, fault_took_s: float, effects: Mapping[str, Effects]
 ) -> ScriptedEpisode | None:
-    """Returns a new episode with just one of an episode's faults, which lasted `lasted_s` in the recorded run.
+    """Returns a new episode with just one of an episode's faults, which lasted `fault_took_s` in the recorded run.
 
     Returns None unless the fault takes a single node or role away, and the episode has other faults too."""
-    fault = episode.fault_with_id(fault_id)
-    name = _outage_name(fault, effects)
-    if name is None or len(episode.faults) == 1:
-        return None
-    loads: list[TimedCommand] = []
-    for change, restoration in _load_periods(episode.loads):
-        overlaps_fault = change.at_s <= fault.until_s and fault.at_s <= restoration.at_s
-        if overlaps_fault:
-            loads += [change, restoration]
-    times_s = [fault.at_s, fault.until_s, *(load.at_s for load in loads)]
-    length_s = max(times_s) + RESUMED_S - min(times_s)
-    return ScriptedEpisode(
-        kind=name,
-        faults=(replace(fault, begin_when=episode.faults[0].begin_when),),
-        length_s=length_s,
-        took_s=max(length_s, lasted_s + RESUMED_S),
-        loads=tuple(loads),
-    )
-
-
-def _outage_name(fault: ScriptedFault, effects: Mapping[str, Effects]) -> str | None:
-    """Returns words such as "isolate a follower for 60 writes", or None unless the fault takes one target away."""
+    [fault] = (each for each in episode.faults if each.note == fault_id)
     is_outage = any(effect in effects.get(fault.kind, ()) for effect in (Effect.STOPS_PROCESS, *ABSENCES))
     target = _single_target(fault)
-    if not is_outage or not target:
+    if not is_outage or not target or len(episode.faults) == 1:
         return None
     victim = _VICTIMS.get(target) or re.sub(r"follower-\d+", "a follower", target)
-    name = f"{_verb(fault.kind, effects)} {victim}"
-    if fault.end_when and fault.end_when.writes:
-        return f"{name} for {plural(fault.end_when.writes, 'write')}"
-    return name
+    writes = fault.end_when.writes if fault.end_when else 0
+    duration = f" for {plural(writes, 'write')}" if writes else ""
+    loads: list[TimedCommand] = []
+    for change, restoration in _load_periods(episode.loads):
+        if change.at_s <= fault.until_s and fault.at_s <= restoration.at_s:
+            loads += [change, restoration]
+    load_times_s = [load.at_s for load in loads]
+    length_s = max([fault.until_s, *load_times_s]) + RESUMED_S - min([fault.at_s, *load_times_s])
+    return ScriptedEpisode(
+        kind=f"{_verb(fault.kind, effects)} {victim}{duration}",
+        faults=(replace(fault, begin_when=episode.faults[0].begin_when),),
+        length_s=length_s,
+        took_s=max(length_s, fault_took_s + RESUMED_S),
+        loads=tuple(loads),
+    )
 
 
 def _single_target(fault: ScriptedFault) -> str | None:
     """Returns the one node or role that a fault names, or its variant if it names none. None if it has several."""
     details = fault.exact or {}
-    if groups := details.get("groups"):
-        return groups[0][0] if len(groups) == 1 and len(groups[0]) == 1 else None
-    if nodes := details.get("nodes"):
-        return nodes[0] if len(nodes) == 1 else None
-    return fault.variant
+    nodes = details.get("nodes") or [fault.variant]
+    groups = details.get("groups") or [nodes]
+    return groups[0][0] if len(groups) == 1 and len(groups[0]) == 1 else None
 
 
 def crash_as(
@@ -230,21 +202,14 @@ def crash_as(
 
     `variants` maps each kind of crash to the variant to use. Returns None if the fault causes no such crash, or if it
     has that variant already."""
-    fault = episode.fault_with_id(fault_id)
-    kind = next((kind for kind in _crash_kinds(fault, effects) if kind in variants), None)
+    [fault] = (each for each in episode.faults if each.note == fault_id)
+    kinds = [step.get("do") for step in (fault.exact or {}).get(STEPS, ())] or [fault.kind]
+    kind = next((each for each in kinds if each in variants and Effect.STOPS_PROCESS in effects.get(each, ())), None)
     if kind is None or fault.variant == variants[kind]:
         return None
-    variant = variants[kind]
-    ready = episode.faults[0].begin_when
+    ready, variant = episode.faults[0].begin_when, variants[kind]
     crash = ScriptedFault(0.0, TICK_S, kind, variant, begin_when=ready, end_when=Condition(), strict=fault.strict)
     return ScriptedEpisode(f"{_verb(kind, effects)} {_VICTIMS[variant]}", (crash,), RESUMED_S, took_s=2 * RESUMED_S)
-
-
-def _crash_kinds(fault: ScriptedFault, effects: Mapping[str, Effects]) -> list[str]:
-    """Returns the kinds of crash that a fault causes, by itself or through the steps of its trigger."""
-    steps = (fault.exact or {}).get(STEPS)
-    kinds = [step.get("do") for step in steps] if steps else [fault.kind]
-    return [kind for kind in kinds if Effect.STOPS_PROCESS in effects.get(kind, ())]
 
 
 def _verb(kind: str, effects: Mapping[str, Effects]) -> str:
@@ -253,8 +218,7 @@ def _verb(kind: str, effects: Mapping[str, Effects]) -> str:
 
 def play(episodes: Sequence[ScriptedEpisode]) -> tuple[Script, float]:
     """Returns the script that plays these episodes back to back, and its length on the schedule's clock."""
-    faults, loads = [], []
-    clock_s = START_S
+    faults, loads, clock_s = [], [], START_S
     for episode in episodes:
         if not episode.is_background:
             shift_s = clock_s - episode.start_s

@@ -8,6 +8,7 @@ them, such as "truncation of vote", and then lets as many calls pass as had pass
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
@@ -81,16 +82,13 @@ def _condition(hit: _Hit, since_ns: int, until_ns: int, points: Sequence[Occurre
     The original step waited from `since_ns` to `until_ns`. The new one skips as many calls as passed in that time."""
     if not hit.point.unsynced:
         return {"points": [str(hit.point)]}
-    rarest = min(hit.point.unsynced, key=lambda change: _calls_while_unsynced(change, points))
-    calls_ns = []
-    for point in points:
-        if point.node == hit.node and rarest in point.crash_point.unsynced:
-            calls_ns += [time_ns for time_ns in point.times_ns if since_ns < time_ns <= until_ns]
+    counts: Counter[Unsynced] = Counter()
+    for each in points:
+        counts.update(dict.fromkeys(each.crash_point.unsynced, each.count))
+    rarest = min(hit.point.unsynced, key=counts.__getitem__)
+    with_rarest = [each for each in points if each.node == hit.node and rarest in each.crash_point.unsynced]
+    calls_ns = [time_ns for each in with_rarest for time_ns in each.times_ns if since_ns < time_ns <= until_ns]
     condition: dict[str, Any] = {"on": DISK_PREFIX.strip(), "points": [str(CrashPoint(unsynced=(rarest,)))]}
     if len(calls_ns) > 1:
         condition["skip"] = len(calls_ns) - 1
     return condition
-
-
-def _calls_while_unsynced(change: Unsynced, points: Sequence[Occurrences]) -> int:
-    return sum(point.count for point in points if change in point.crash_point.unsynced)

@@ -37,26 +37,17 @@ class Target(NamedTuple):
     """The schedules of the bugs that have been reduced already."""
 
     def reproductions(self, outcome: Outcome) -> list[Occurrence]:
-        """Returns a trial's failures that have a wanted symptom. If there are none, similar symptoms count too."""
-        occurrences = [*occurrences_in([outcome]), *occurrences_in([outcome], expected=True)]
-        occurrences = list(filter(self._may_have_same_trigger, occurrences))
-        if exact_matches := list(filter(self._has_same_symptom, occurrences)):
-            return exact_matches
-        return list(filter(self._has_similar_symptom, occurrences))
-
-    def _may_have_same_trigger(self, occurrence: Occurrence) -> bool:
-        if self.trigger not in triggers.CLASSES:
-            return True
-        return occurrence.key.trigger in (self.trigger, triggers.UNKNOWN, triggers.NO_FAULT)
-
-    def _has_same_symptom(self, occurrence: Occurrence) -> bool:
-        failure = occurrence.failure
-        return any(failure.symptom == wanted.symptom and failure.pattern == wanted.pattern for wanted in self.failures)
-
-    def _has_similar_symptom(self, occurrence: Occurrence) -> bool:
-        if any(occurrence.failure.symptom in schedule.produced for schedule in self.known):  # it is another bug's
-            return False
-        return any(_is_similar(occurrence, wanted) for wanted in self.failures)
+        """Returns a trial's failures with one of the symptoms, or else similar ones that belong to no known bug."""
+        shown = [*occurrences_in([outcome]), *occurrences_in([outcome], expected=True)]
+        if self.trigger in triggers.CLASSES:
+            shown = [each for each in shown if each.key.trigger in (self.trigger, triggers.UNKNOWN, triggers.NO_FAULT)]
+        wanted = {(failure.symptom, failure.pattern) for failure in self.failures}
+        same = [each for each in shown if (each.failure.symptom, each.failure.pattern) in wanted]
+        if same:
+            return same
+        known_symptoms = {symptom for schedule in self.known for symptom in schedule.produced}
+        new = [each for each in shown if each.failure.symptom not in known_symptoms]
+        return [each for each in new if any(_is_similar(each, failure) for failure in self.failures)]
 
 
 def _is_similar(occurrence: Occurrence, target: Failure) -> bool:
@@ -96,28 +87,21 @@ class FinishedTrial(NamedTuple):
 
 
 def keep_as_test(folder: RunFolder, trial: FinishedTrial, rate: object, caveat: str | None = None) -> None:
-    """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files.
-
-    `rate` is printed, as in "fails in 4 of 5 runs"."""
-    run = folder.run()
-    schedule = trial.schedule
+    """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
+    run, schedule = folder.run(), trial.schedule
     head = [f"Reproduces: {trial.reproductions[0].group.title}. Trigger: {schedule.recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
     head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")
-    write_atomically(folder.path / REPRODUCER, _experiment_file(head, parse_options(run), schedule.script).encode())
+    options = list(_option_lines(parse_options(run)))
+    if schedule.script == Script():
+        options.append(f"nemesis = {toml(NONE)}\n")
+    # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
+    comment, _, tables = write_script(schedule.script, head=head).partition("\n\n")
+    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")
+    write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{schedule.recipe}: {rate}"}
     folder.save_run(run | facts)
-
-
-def _experiment_file(head: list[str], experiment: Experiment, script: Script) -> str:
-    """Returns TOML with `head` as a comment, then the options, and then the schedule."""
-    options = "".join(_option_lines(experiment))
-    if script == Script():
-        options += f"nemesis = {toml(NONE)}\n"
-    comment, _, tables = write_script(script, head=head).partition("\n\n")
-    nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")  # [[fault]] becomes [[schedule.fault]]
-    return f"{comment.strip()}\n\n{options}{nested_tables}"
 
 
 def _option_lines(experiment: Experiment) -> Iterator[str]:

@@ -8,7 +8,8 @@ Each step explains some anomalies, and passes the rest on. It has one section of
 
 Outages and stalled work skip these steps, and get one cause each.
 
-A `Cause` is a text made of `claims`, with the id of the violated invariant as its `rule`. It lists its anomalies by
+A `Cause` is a text made of `claims`. Its `rule` is the id of the violated invariant, and so is UNKNOWN in steps 2
+and 3. Only a cause that has nothing at all to say has a claim with the fact NOT_KNOWN. A cause lists its anomalies by
 their positions in verdict.json, and is worded for the first, which is the clearest. Finally it gets its *context*:
 what happened to the *suspects*, which are the nodes that may have misbehaved.
 """
@@ -88,9 +89,7 @@ from raftstorm.results.storage.claims import CAVEAT, MAX_SENTENCES, NOT_KNOWN, R
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
-Rule = Callable[[Operation, Evidence], Cause | None]
-
-RULES: Final[Sequence[Rule]] = (
+DETECTORS: Final[Sequence[Callable[[Operation, Evidence], Cause | None]]] = (
     acknowledged_before_commit,
     read_behind_client,
     deposed_leader,
@@ -101,7 +100,7 @@ RULES: Final[Sequence[Rule]] = (
     compared_too_early,
     response_of_another_command,
 )
-"""Each rule examines one operation of an anomaly. All are conclusive, so the first match wins."""
+"""Each detector examines one operation of an anomaly. All are conclusive, so the first match wins."""
 OUTAGE_CAUSES: Final = {NO_RECOVERY: outage_cause, STUCK_NODE: outage_cause, STALLED: stall_cause}
 
 CORRUPTING: Final = frozenset({ANSWERED, APPLIED, HOLDS_ALL, *PROPERTIES.values()}) - {CRASH}
@@ -186,11 +185,12 @@ def _merge_into_clearest(explained: Mapping[_Case, Cause]) -> tuple[_Case, Cause
 def _find_violations(cases: Sequence[_Case], evidence: Evidence) -> dict[_Case, Cause]:
     """Asks three sources in turn. The first violation that an anomaly gets is final."""
     violations: dict[_Case, Cause] = {}
-    for explain in (from_simulator, _RuleSearch(evidence).explain, from_node_checkers):
+    for explain in (from_simulator, _ViolationSearch(evidence).explain, from_node_checkers):
         for case in cases:
             if case not in violations and (violation := explain(case.anomaly)):
                 violations[case] = violation
         # A violation also explains other anomalies of the same kind and, if it corrupts state, those of any kind.
+        # It takes them now, so that the next source cannot give its consequences a cause of their own.
         for invariant, explained in _by_invariant(violations).items():
             kinds = {case.anomaly.kind for case in explained}
             for case in cases:
@@ -207,7 +207,7 @@ def _by_invariant(violations: Mapping[_Case, Cause]) -> dict[str, list[_Case]]:
     return {invariant: groups[invariant] for invariant in sorted(groups, key=lambda name: -len(groups[name]))}
 
 
-class _RuleSearch:
+class _ViolationSearch:
     """Infers a violated invariant from an anomaly's operations and from the nodes' traces."""
 
     def __init__(self, evidence: Evidence) -> None:
@@ -217,15 +217,15 @@ class _RuleSearch:
         # An application's duplicates are left to `follow_request`, which names their faults.
         may_repeat = mapping(evidence.run.get("system")).get("at_least_once") or is_application(evidence)
         about_repeats = (executed_twice, conflicting_retry_responses)
-        self._rules = [rule for rule in RULES if not (may_repeat and rule in about_repeats)]
+        self._detectors = [detect for detect in DETECTORS if not (may_repeat and detect in about_repeats)]
 
     def explain(self, anomaly: StoredAnomaly) -> Cause | None:
         operations = self._evidence.operations_at(anomaly.operations)
         for detector in self._node_violations:
             if found := detector.explain(operations):
                 return found
-        for rule, operation in product(self._rules, reversed(operations)):
-            if found := rule(operation, self._evidence.about([operation])):
+        for detect, operation in product(self._detectors, reversed(operations)):
+            if found := detect(operation, self._evidence.about([operation])):
                 return found
         return aborted_but_applied(anomaly.kind, operations)
 

@@ -14,6 +14,7 @@ Most anomalies contain a `Miss`, whose fields are:
 
 NEAR_NS (2 s) is how far apart related events may be, REPLICATION_NS (0.2 s) how long a write takes to reach all
 replicas, and POLL_NS (0.6 s) how long a new leader may go unnoticed. A fault lasted at most from `from_ns` to `to_ns`.
+An operation's `invoked` and `returned` are event indexes. Its times are `invoke.time` and `done_ns`, or `span_ns`.
 """
 
 from __future__ import annotations
@@ -164,11 +165,11 @@ def _lost_in_failover(miss: Miss, evidence: Evidence) -> Circumstance | None:
 
     # 3. The old leader was deposed around the write: by an outage, or else by a prompt election without a crash.
     claims = _write_claims(miss.write, old)
-    replaced_ns = max(written, new.begin)
-    until = min(replaced_ns, written + NEAR_NS, miss.reader.done_ns)  # a later fault explains nothing
+    # A fault is irrelevant if it began after both the write and the election, long after the write, or after the read.
+    until = min(max(written, new.begin), written + NEAR_NS, miss.reader.done_ns)
     if outage := _isolation_or_pause(old.node, miss.write, until, evidence):
-        ends_ns = [fault.to_ns(evidence.end_ns) for fault in cited_faults([outage], evidence)]
-        recovered_ns = max(ends_ns, default=evidence.end_ns) + NEAR_NS
+        faults = cited_faults([outage], evidence)
+        recovered_ns = max((fault.to_ns(evidence.end_ns) for fault in faults), default=evidence.end_ns) + NEAR_NS
         if new.begin > recovered_ns and _nodes_showing(miss, after_ns=recovered_ns) - {miss.write.node}:
             return None  # the leader and the write both survived this outage
         claims.append(outage)

@@ -169,9 +169,8 @@ class _KeySearch:
     def _several_refused(self, refused: Sequence[Operation]) -> Hypothesis | None:
         """Finds a minimal set of refused writes that were applied. A leader that steps down refuses many at once."""
         needed = [*refused[:MAX_CANDIDATES]]
-        if not any(op.invoked in self._mentioned for op in needed) or not self._is_valid_if(
-            REFUSED_BUT_APPLIED, needed
-        ):
+        is_mentioned = any(op.invoked in self._mentioned for op in needed)
+        if not is_mentioned or not self._is_valid_if(REFUSED_BUT_APPLIED, needed):
             return None
         return self._minimal(needed, tested_as=REFUSED_BUT_APPLIED, reported_as=REFUSED_BUT_APPLIED)
 
@@ -235,15 +234,9 @@ def _assumed_events(operations: Sequence[Operation], kind: str, writes: Sequence
         if is_repetition or op.invoked not in copies:
             yield from _recorded_events(op)
         for _ in range(copies[op.invoked]):
-            yield from _copy(op, next(new_processes), _assumed_outcome(kind, op))
-
-
-def _assumed_outcome(kind: str, write: Operation) -> EventType:
-    if kind == APPLIED_TWICE:
-        return write.outcome
-    if kind == NEVER_APPLIED:
-        return EventType.FAIL
-    return EventType.INFO  # indeterminate, which lets the checker apply it or not
+            # In the other kinds, the copy is indeterminate, which lets the checker apply it or not.
+            outcome = {APPLIED_TWICE: op.outcome, NEVER_APPLIED: EventType.FAIL}.get(kind, EventType.INFO)
+            yield from _copy(op, next(new_processes), outcome)
 
 
 def _copy(op: Operation, process: int, outcome: EventType) -> Iterator[Event]:

@@ -79,7 +79,10 @@ def mention_of(name: str) -> re.Pattern[str]:
 
 
 def warning_about(event: Claim, evidence: Evidence) -> Claim | None:
-    """Returns a warning or an error that names the key of an operation, and precedes its response."""
+    """Returns a warning or an error that names the key of an operation, and precedes its response.
+
+    If the key has a replication group of its own, whose failure would last, the first error on any node counts.
+    Otherwise it is the last warning that the serving node logged during the operation."""
     if not event.key:
         return None
     begin, end = event.span_ns
@@ -88,17 +91,12 @@ def warning_about(event: Claim, evidence: Evidence) -> Claim | None:
     lines = [line for log in logs for line in _timed_lines(log, evidence) if line.time <= end]
     warnings = sorted(line for line in lines if mention.search(line.text) and WARNING.search(line.text))
     if mention.search(evidence.group_name):
-        # The key has a replication group of its own, whose failure would last. So any node and any time count.
-        return _first_error_or_last_warning([line for line in warnings if not NETWORK_ERROR.search(line.text)])
-    during_operation = [line for line in warnings if line.log == event.node and line.time >= begin - BEFORE_NS]
-    return during_operation[-1].claim() if during_operation else None
-
-
-def _first_error_or_last_warning(lines: Sequence[LogLine]) -> Claim | None:
-    for line in lines:
-        if _ERROR.search(line.text):
-            return line.claim()
-    return lines[-1].claim() if lines else None
+        warnings = [line for line in warnings if not NETWORK_ERROR.search(line.text)]
+        if errors := [line for line in warnings if _ERROR.search(line.text)]:
+            return errors[0].claim()
+    else:
+        warnings = [line for line in warnings if line.log == event.node and line.time >= begin - BEFORE_NS]
+    return warnings[-1].claim() if warnings else None
 
 
 def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> list[LogLine]:
@@ -130,16 +128,12 @@ def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int,
     start_up_ns = min(NEAR_NS, evidence.faults[0].from_ns) if evidence.faults else NEAR_NS
     lines = [line for log in logs for line in lines_between(log, topic, max(begin, start_up_ns), end, evidence)]
     for line in sorted(lines, reverse=True):
-        if _is_about_group(line, evidence) and affirms(log_message(line.text), topic):
+        # A node of several groups must say which one it means.
+        is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
+        is_own = not is_shared or (evidence.group_name and mention_of(evidence.group_name).search(line.text))
+        if is_own and affirms(log_message(line.text), topic):
             return line.claim()
     return None
-
-
-def _is_about_group(line: LogLine, evidence: Evidence) -> bool:
-    """A node that belongs to several replication groups must name the one that the evidence is about."""
-    if sum(line.log in group.timelines for group in evidence.groups.values()) <= 1:
-        return True
-    return bool(evidence.group_name and mention_of(evidence.group_name).search(line.text))
 
 
 def affirms(message: str, topic: re.Pattern[str]) -> bool:

@@ -130,31 +130,22 @@ def _crashes_at_end_of(fault: Fault, evidence: Evidence) -> Iterator[Claim]:
 
 
 def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
-    """Quotes the first error that the replica or a worker logged in a period, or else a sole worker's last line."""
+    """Quotes the first error that the replica or a worker logged in a period, or else a sole worker's last line.
 
-    def lines_of(node: str) -> list[Line]:
-        lines = [line for line in evidence.log_lines(node) if line.text.strip()]
-        return [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
-
-    if replica:
-        return _quote_first_error(replica, lines_of(replica))
+    A worker is a service that calls others, and that clients do not connect to."""
     nodes = mappings(evidence.run.get("topology"))
     workers = [str(node.get("name")) for node in nodes if node.get("calls") and not node.get("clients")]
-    for worker in workers:
-        if error := _quote_first_error(worker, lines_of(worker)):
-            return error
-    if len(workers) != 1:
-        return []
-    timed = [line for line in lines_of(workers[0]) if line.timestamp]
-    return [_quote(workers[0], "last logged", timed[-1])] if timed else []
-
-
-def _quote_first_error(node: str, lines: Sequence[Line]) -> list[Claim]:
-    for position, line in enumerate(lines):
-        level = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
-        if level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(line.text):
-            return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
-    return []
+    last_lines = []
+    for node in [replica] if replica else workers:
+        lines = [line for line in evidence.log_lines(node) if line.text.strip()]
+        lines = [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
+        for position, line in enumerate(lines):
+            severity = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
+            if severity and _ERROR.search(severity[0]) and not NETWORK_ERROR.search(line.text):
+                return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
+        if timed := [line for line in lines if line.timestamp]:
+            last_lines.append(_quote(node, "last logged", timed[-1]))
+    return last_lines if len(workers) == 1 and not replica else []
 
 
 def _exception(following: Sequence[Line]) -> str:

@@ -254,8 +254,11 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
     """Gives a cause its account: the anomaly's own events, the faults that it cites, and the best of the others."""
     finder = _Finder(suspects, evidence)
     tied = _tied_events(TIES, finder, suspects)
+    # A cited fault keeps the wording of its tie, if it has one. The id of the final restart is empty.
+    tied_faults = {event.fault or "": event for _, event in tied if event.fact == "fault"}
     cited = [fault for fault in cited_faults(cause.claims, evidence) if victims(fault)]
-    account = [*reversed(suspects.events), *(_describe_cited(fault, tied, finder) for fault in cited)]
+    account = [*reversed(suspects.events)]
+    account += [tied_faults.get(fault.id) or finder.event(fault) for fault in cited]
     for tie, event in tied:
         limit = len(suspects.events) + MIN_CONTEXT if tie.is_weak else MAX_EVENTS
         if event not in account and len(account) < limit:
@@ -263,14 +266,6 @@ def with_account(cause: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
     if cause.is_known and suspects.events:
         cause = _with_second_sentence(cause, tied, says_little=not cited and len(cause.sentences) == 1)
     return replace(cause, account=tuple(account), log_lines=tuple(event for event in account if event.log_line))
-
-
-def _describe_cited(fault: Fault, tied: Sequence[_TiedEvent], finder: _Finder) -> Claim:
-    """Reuses the wording of the fault's tie if it has one, since that may say more."""
-    for _, event in reversed(tied):
-        if event.fact == "fault" and (event.fault or "") == fault.id:  # the id of the final restart is empty
-            return event
-    return finder.event(fault)
 
 
 def _with_second_sentence(cause: Cause, tied: Sequence[_TiedEvent], *, says_little: bool) -> Cause:

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import math
 from collections.abc import Iterable, Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
@@ -222,34 +222,27 @@ def title(operation: Operation) -> str:
     )
 
 
-def _involved_bar(operation: Operation, scale: Scale, y: float, number: int) -> Bar:
-    """Returns the bar of one of the anomaly's own operations. The scale leaves room for its label."""
-    bar = _bar(operation, scale, y, height=28)
-    return replace(bar, caption=_caption(operation), number=number)
-
-
-def _neighbour_bar(operation: Operation, scale: Scale, y: float) -> Bar:
-    bar = _bar(operation, scale, y, height=16)
-    label_fits = LABEL_PX * 0.86 * display_width(bar.text) <= bar.width - 6
-    return bar if label_fits else replace(bar, text="")
-
-
-def _bar(operation: Operation, scale: Scale, y: float, height: float) -> Bar:
+def _bar(operation: Operation, scale: Scale, y: float, height: float, number: int = 0) -> Bar:
     x = scale.at(operation.invoke.time)
     end = response_ns(operation)
     right = scale.positions[-1] if end is None else scale.at(end)
+    width = max(right - x, 3.0)
+    text = shorten(label(operation), 28)
+    is_involved = number > 0  # only the anomaly's own operations are numbered
+    fits = is_involved or LABEL_PX * 0.86 * display_width(text) <= width - 6
     return Bar(
         x=x,
         y=y,
-        width=max(right - x, 3.0),
+        width=width,
         height=height,
-        text=shorten(label(operation), 28),
-        caption="",
+        text=text if fits else "",
+        caption=_caption(operation) if is_involved else "",
         title=title(operation),
         f=operation.f,
         outcome=operation.outcome.value,
         open=end is None,
         index=operation.invoked,
+        number=number,
     )
 
 
@@ -262,7 +255,7 @@ def _draw_operations(picture: Drawing, operations: Sequence[Operation], scale: S
             row_tops[operation.process] = picture.height
             picture.rows.append(Label(GUTTER - 12, picture.height + 24, shorten(f"process {operation.process}", 14)))
             picture.height += ROW
-        picture.bars.append(_involved_bar(operation, scale, row_tops[operation.process] + 6, number))
+        picture.bars.append(_bar(operation, scale, row_tops[operation.process] + 6, 28, number))
     return row_tops
 
 
@@ -291,7 +284,7 @@ def _draw_neighbours(
         bar_tops[process] = picture.height + 4
         picture.rows.append(Label(GUTTER - 12, picture.height + 16, shorten(f"process {process}", 14), dim=True))
         picture.height += DIM_ROW
-    picture.bars += [_neighbour_bar(op, scale, bar_tops[op.process]) for op in neighbours if op.process in bar_tops]
+    picture.bars += [_bar(op, scale, bar_tops[op.process], height=16) for op in neighbours if op.process in bar_tops]
 
 
 class _Lanes:

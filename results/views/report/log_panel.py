@@ -36,52 +36,36 @@ class _Row(NamedTuple):
     sort_time: int = 0
 
 
-class _Excerpt(NamedTuple):
-    log: Log
-    rows: list[_Row]
-    notes: list[str]
-
-
 def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> dict[str, Any]:
     """Returns the lines in order of time. Those of logs without timestamps come last."""
+    moments = _moments(data.model.faults, views, causes)
+    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
     rows: list[_Row] = []
-    logs_by_note: dict[str, list[str]] = {}
-    for excerpt in _read_excerpts(data, _moments(data.model.faults, views, causes), causes):
-        rows += _with_sort_times(excerpt.rows)
-        for note in excerpt.notes:
-            logs_by_note.setdefault(note, []).append(excerpt.log.name)
+    notes: dict[str, list[str]] = {}
+    bytes_left = BUDGET_BYTES
+    by_size = sorted(enumerate(data.logs), key=lambda each: each[1].size)
+    for logs_read, (source, log) in enumerate(by_size):
+        share = bytes_left // (len(data.logs) - logs_read)
+        clock = data.model.clock(log.node, log.name)
+        quoted = [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
+        try:
+            timed, count = read_excerpt(log.path, clock, share, moments, quoted)
+        except OSError as error:
+            notes.setdefault(f"the log cannot be read: {error.strerror}", []).append(log.name)
+            continue
+        bytes_left -= sum(len(line.text) + LINE_COST for line in timed.lines)
+        rows += _with_sort_times([*_rows(source, log, timed.lines, count)])
+        for note in _notes(timed.lines, count, timed.zone_ns, clock):
+            notes.setdefault(note, []).append(log.name)
     rows.sort(key=lambda row: (row.sort_time, row.source))
     return {
         "sources": [
             {"name": plain(log.name, 60), "file": plain(log.file, 160), "server": log.node is not None}
             for log in data.logs
         ],
-        "notes": [plain(f"{', '.join(sorted(names))}: {note}.", 600) for note, names in logs_by_note.items()],
+        "notes": [plain(f"{', '.join(sorted(names))}: {note}.", 600) for note, names in notes.items()],
         **_columns(rows),
     }
-
-
-def _read_excerpts(data: RunData, moments: Sequence[Moment], causes: Sequence[Cause]) -> Iterator[_Excerpt]:
-    """Reads the logs, smallest first. Each may use an equal share of what is left of BUDGET_BYTES."""
-    bytes_left = BUDGET_BYTES
-    smallest_first = sorted(range(len(data.logs)), key=lambda source: data.logs[source].size)
-    for logs_read, source in enumerate(smallest_first):
-        log = data.logs[source]
-        share_bytes = bytes_left // (len(data.logs) - logs_read)
-        clock = data.model.clock(log.node, log.name)
-        try:
-            timed, total_lines = read_excerpt(log.path, clock, share_bytes, moments, _quoted_lines(log, causes))
-        except OSError as error:
-            yield _Excerpt(log, rows=[], notes=[f"the log cannot be read: {error.strerror}"])
-            continue
-        bytes_left -= sum(len(line.text) + LINE_COST for line in timed.lines)
-        rows = list(_rows(source, log, timed.lines, total_lines))
-        yield _Excerpt(log, rows, list(_notes(timed.lines, total_lines, timed.zone_ns, clock)))
-
-
-def _quoted_lines(log: Log, causes: Sequence[Cause]) -> list[int]:
-    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
-    return [claim.log_line for claim in claims if claim.node == log.name and claim.log_line]
 
 
 def _with_sort_times(rows: Sequence[_Row]) -> list[_Row]:

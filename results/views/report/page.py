@@ -22,7 +22,7 @@ from markupsafe import Markup
 
 from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.history import History
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.results.analysis.cause.verdict_json import address
 from raftstorm.results.analysis.read_consistency import modes, stale_reads
@@ -58,7 +58,7 @@ from raftstorm.results.views.report.anomalies import (
 from raftstorm.results.views.report.anomaly_diagram import MAX_OPERATIONS, DiagramContext, response_ns, window
 from raftstorm.results.views.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.views.report.log_panel import log_panel
-from raftstorm.results.views.report.messages import Interval, MessageDiagram, fault_bars, message_columns, read_messages
+from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
 from raftstorm.results.views.report.timeline_tracks import probability_track
 from raftstorm.results.views.report.violation_diagram import draw_violation
 from raftstorm.results.views.template_cache import html_environment
@@ -137,6 +137,7 @@ def _template_variables(data: RunData) -> dict[str, Any]:
     colours = kind_colours(model.faults)
     context = DiagramContext(model.faults, colours, model.leader_periods, model.end_ns)
     word, sentence = formatting.describe_verdict(data.verdict)
+    others = [event for event in model.nemesis if event.fault is None]  # notes, load changes and final steps
     return {
         **_assets(),
         **_findings(data, context),
@@ -158,7 +159,8 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "modes": modes(verdict),
         "isolation": isolation_lines(verdict),
         "faults": model.faults,
-        **_notes_and_healings(data),
+        "notes": [(event.time, note_text(event)) for event in others if event.f in (LOAD, NOTE)],
+        "healings": [event for event in others if event.f not in (LOAD, NOTE) and event.type is not EventType.INVOKE],
         "colours": colours,
         "fault_table": verdict.faults,
         "latencies": verdict.latencies,
@@ -169,19 +171,6 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "simulated": recorded_backend(model.run).simulated,
         "history_json": embed_json(_timeline_data(data, context)),
     }
-
-
-def _notes_and_healings(data: RunData) -> dict[str, Any]:
-    """Sorts the nemesis's events that belong to no fault into notes and the final healing steps."""
-    notes, healings = [], []
-    for event in data.model.nemesis:
-        if event.fault is not None:
-            continue
-        if event.f in (LOAD, NOTE):
-            notes.append((event.time, note_text(event)))
-        elif event.type is not EventType.INVOKE:
-            healings.append(event)
-    return {"notes": notes, "healings": healings}
 
 
 def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
@@ -249,13 +238,10 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
         (f"{outcomes[EventType.INFO]:,}", "indeterminate"),
     ]
     if model.faults or not data.standalone:
-        if verdict.faults is None:
-            effective = sum(1 for fault in model.faults if fault.effective)
-        else:
-            effective = verdict.effective_faults  # as in the banner, this leaves out faults that met no traffic
-        nodes = mappings(model.run.get("nodes"))
+        # The verdict's count leaves out faults that met no traffic. It is preferred, because the banner shows it too.
+        effective = sum(each.effective for each in model.faults) if verdict.faults is None else verdict.effective_faults
         facts.append((f"{effective:,} of {len(model.faults):,}", "faults took effect"))
-        facts.append((str(len(nodes)) if nodes else "–", "nodes"))
+        facts.append((f"{len(mappings(model.run.get('nodes'))) or '–'}", "nodes"))
     if data.timed:
         facts.append((f"{model.end_ns / 1e9:.1f} s", "of history"))
     return facts
@@ -301,30 +287,22 @@ def _message_diagram(data: RunData, views: Sequence[AnomalyView]) -> MessageDiag
 
 def _message_data(diagram: MessageDiagram, context: DiagramContext, views: Sequence[AnomalyView]) -> dict[str, Any]:
     """Returns the data for the message diagram, with the anomalies' operations that fall into its interval."""
-    rows = []
+    interval, operations = diagram.interval, []
     for view in views[:MAX_DRAWN]:
         for position, operation in enumerate(view.operations[:MAX_OPERATIONS], 1):
-            if _overlaps(operation, diagram.interval):
-                number = f"{view.number}.{position}" if len(views) > 1 else str(position)
-                rows.append(_operation_row(operation, number))
-    return {**message_columns(diagram), "faults": fault_bars(diagram, context), "operations": rows}
-
-
-def _overlaps(operation: Operation, interval: Interval) -> bool:
-    end_ns = response_ns(operation) or interval.end_ns  # without a response, the operation is still open
-    return operation.invoke.time <= interval.end_ns and end_ns >= interval.begin_ns
-
-
-def _operation_row(operation: Operation, number: str) -> dict[str, Any]:
-    end_ns = response_ns(operation)
-    return {
-        "from": microseconds(operation.invoke.time),
-        "to": None if end_ns is None else microseconds(end_ns),
-        "text": f"process {operation.process}: {formatting.label(operation)}",
-        "key": "" if operation.key is None else plain(operation.key, 40),
-        "index": operation.invoked,
-        "number": number,
-    }
+            end_ns = response_ns(operation)
+            if operation.invoke.time > interval.end_ns or (end_ns and end_ns < interval.begin_ns):
+                continue
+            row = {
+                "from": microseconds(operation.invoke.time),
+                "to": None if end_ns is None else microseconds(end_ns),
+                "text": f"process {operation.process}: {formatting.label(operation)}",
+                "key": "" if operation.key is None else plain(operation.key, 40),
+                "index": operation.invoked,
+                "number": f"{view.number}.{position}" if len(views) > 1 else f"{position}",
+            }
+            operations.append(row)
+    return {**message_columns(diagram), "faults": fault_bars(diagram, context), "operations": operations}
 
 
 def embed_json(data: Any) -> Markup:

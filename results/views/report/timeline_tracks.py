@@ -29,32 +29,23 @@ MIN_OFFSET_NS: Final = 1_000_000
 
 
 def role_tracks(data: RunData) -> list[dict[str, Any]]:
-    """Returns the tracks that show who was the leader: one per replication group, and one per remaining tier."""
-    tracks = []
-    grouped_nodes: set[str] = set()
-    for name, group in data.model.groups.items():
-        if name:
-            nodes = sorted(plain(node, 40) for node in group.timelines)
-            grouped_nodes.update(nodes)
-            tracks.append(_track(f"group: {plain(name, 40)}", nodes, group.timelines))
-    if not data.model.node_timelines:
-        return tracks
-    tiers = _nodes_by_tier(data, excluded=grouped_nodes)
-    needs_titles = len(tracks) + len(tiers) > 1
-    for tier, nodes in tiers.items():
-        title = f"role: {tier}" if needs_titles else ""
-        tracks.append(_track(title, nodes, data.model.node_timelines))
-    return tracks
-
-
-def _nodes_by_tier(data: RunData, excluded: set[str]) -> dict[str, list[str]]:
-    """A tier is a node's fixed role in the topology, such as "proxy", as opposed to its changing role in Raft."""
-    tier_of_node = {plain(node.get("name"), 40): node["role"] for node in data.nodes}
+    """Returns a track for each replication group, and one for each role of the topology with the remaining nodes."""
+    model = data.model
+    groups = {name: group.timelines for name, group in model.groups.items() if name}
+    grouped = {plain(node, 40) for timelines in groups.values() for node in timelines}
+    roles = {plain(node.get("name"), 40): node["role"] for node in data.nodes}
     tiers: dict[str, list[str]] = {}
-    for node in data.node_names:
-        if node not in excluded:
-            tiers.setdefault(tier_of_node.get(node, ""), []).append(node)
-    return tiers
+    if model.node_timelines:
+        for name in data.node_names:
+            if name not in grouped:
+                tiers.setdefault(roles.get(name, ""), []).append(name)
+    tracks = []
+    for name, timelines in groups.items():
+        tracks.append(_track(f"group: {plain(name, 40)}", sorted(plain(node, 40) for node in timelines), timelines))
+    for role, names in tiers.items():
+        title = f"role: {role}" if len(tiers) + len(groups) > 1 else ""
+        tracks.append(_track(title, names, model.node_timelines))
+    return tracks
 
 
 def _track(title: str, names: Sequence[str], timelines: Mapping[str, NodeTimeline]) -> dict[str, Any]:
@@ -104,27 +95,18 @@ def backlog(data: RunData) -> dict[str, Any] | None:
     """Returns the number of accepted requests that no read had shown yet, over time, if the run tracked that."""
     if data.verdict is None or all(result.checker != PROGRESS for result in data.verdict.checkers):
         return None
-    changes = _backlog_changes(data.model)
-    times = sorted({0, *changes, data.model.end_ns})
-    sizes = accumulate(changes[time_ns] for time_ns in times)
-    points = _downsample(list(zip(times, sizes, strict=True)))
-    return {"times": [microseconds(time_ns) for time_ns, _ in points], "values": [size for _, size in points]}
-
-
-def _backlog_changes(model: RunModel) -> Counter[int]:
-    """Returns by how much the backlog grew or shrank at each time."""
-    events = [op.invoke for op in model.operations]
-    events += [op.completion for op in model.operations if op.completion is not None]
-    tracker = Backlog(min_pause_s=inf)
+    work = Backlog(min_pause_s=inf)
+    events = [event for op in data.model.operations for event in (op.invoke, op.completion) if event is not None]
     for event in sorted(events, key=lambda event: event.index):
-        tracker.observe(event)
-    changes: Counter[int] = Counter()
-    for accepted_ns, first_read_ns in tracker.latencies_ns:
-        changes[accepted_ns] += 1
-        changes[first_read_ns] -= 1
-    for accepted_times in tracker.waiting().values():  # no read ever showed these requests
-        changes.update(accepted_times)
-    return changes
+        work.observe(event)
+    # At each time, the requests accepted minus those first seen. Their running sum is the backlog.
+    changes = Counter({0: 0, data.model.end_ns: 0})  # so that the curve spans the whole run
+    changes.update(time_ns for times in work.waiting().values() for time_ns in times)
+    changes.update(accepted_ns for accepted_ns, _ in work.latencies_ns)
+    changes.subtract(seen_ns for _, seen_ns in work.latencies_ns)
+    times = sorted(changes)
+    points = _downsample([*zip(times, accumulate(changes[time_ns] for time_ns in times), strict=True)])
+    return {"times": [microseconds(time_ns) for time_ns, _ in points], "values": [count for _, count in points]}
 
 
 def _downsample(points: list[tuple[int, int]]) -> list[tuple[int, int]]:

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import re
 from collections import deque
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -104,7 +104,6 @@ class _Reader:
         self.others: deque[_Message] = deque(maxlen=MAX_MESSAGES)
         self.downs: list[_Downtime] = []
         self.leader_spans: list[RolePeriod] = []
-        self._open_span_positions: dict[str, int] = {}
         self._in_flight: dict[str, _Message] = {}
 
     def read(self, path: Path, until_ns: int) -> None:
@@ -121,24 +120,19 @@ class _Reader:
                 case "role":
                     self._role(time, plain(record.node, 40), record.role, whole(record.term))
                 case "crash":
-                    self._end_leadership(time, plain(record.node, 40))
+                    self._role(time, plain(record.node, 40), role=None, term=None)
                     self.downs.append(_Downtime(plain(record.node, 40), time))
                 case "start":
                     self._start(time, plain(record.node, 40))
 
     def _role(self, time: int, node: str, role: Any, term: int | None) -> None:
-        position = self._open_span_positions.get(node)
-        if role == LEADER and position is not None and self.leader_spans[position].term == term:
-            return  # a leader repeats its role after each commit
-        self._end_leadership(time, node)
-        if role == LEADER:
-            self._open_span_positions[node] = len(self.leader_spans)
+        """Records a node's role. A leader repeats its role after each commit, which only extends the current span."""
+        last = next((span for span in self.leader_spans if span.node == node and span.end_ns == _OPEN_NS), None)
+        if last is not None and (role, term) != (last.role, last.term):
+            self.leader_spans[self.leader_spans.index(last)] = last._replace(end_ns=time)
+            last = None
+        if last is None and role == LEADER:
             self.leader_spans.append(RolePeriod(node, LEADER, term, time, _OPEN_NS))
-
-    def _end_leadership(self, time: int, node: str) -> None:
-        position = self._open_span_positions.pop(node, None)
-        if position is not None:
-            self.leader_spans[position] = self.leader_spans[position]._replace(end_ns=time)
 
     def _start(self, time: int, node: str) -> None:
         for down in self.downs:
@@ -173,36 +167,24 @@ def _draw(
     while scale.positions[-1] > MAX_WIDTH and len(messages) > MIN_MESSAGES:
         messages = messages[1:]
         scale = _scale(messages, downs, found_ns)
-
     picture = Drawing(right=scale.positions[-1], width=scale.positions[-1] + 8)
     draw_faults(picture, context, scale)
-    rails = _draw_rails(picture, shown)
-    picture.leaders += _state_bars(reader, rails, scale, found_ns)
-    _draw_messages(picture, messages, rails, scale)
-    if offender in shown:
-        picture.found.append(Label(scale.at(found_ns), rails[offender], ""))
-    draw_axis(picture, (), scale)
-    return picture
-
-
-def _draw_rails(picture: Drawing, nodes: Sequence[str]) -> dict[str, float]:
     picture.rows_top = picture.height
-    spacing = TALL_ROW if len(nodes) <= FEW_NODES else ROW
-    rails = {name: picture.height + ROW / 2 + number * spacing for number, name in enumerate(nodes)}
+    row = TALL_ROW if len(shown) <= FEW_NODES else ROW
+    rails = {name: picture.height + ROW / 2 + number * row for number, name in enumerate(shown)}
     picture.rows += [Label(GUTTER - 12, rail + 4, shorten(name, 15)) for name, rail in rails.items()]
-    picture.height += ROW + spacing * (len(nodes) - 1) + 4
-    return rails
-
-
-def _state_bars(reader: _Reader, rails: Mapping[str, float], scale: Scale, found_ns: int) -> Iterator[Bar]:
-    """Yields a bar for each visible period in which a node was the leader, or was down."""
+    picture.height = picture.height + ROW + row * (len(shown) - 1) + 4
     for span in reader.leader_spans:
         if span.node in rails and span.end_ns >= scale.begin_ns:
             clipped = span._replace(end_ns=min(span.end_ns, found_ns))
-            yield leader_bar(clipped, scale, rails[span.node] - 8)
-    for down in reader.downs:
-        if down.node in rails and (down.started_ns or found_ns) >= scale.begin_ns:
-            yield _downtime_bar(down, scale, rails[down.node] - 8, found_ns)
+            picture.leaders.append(leader_bar(clipped, scale, rails[span.node] - 8))
+    for down in downs:
+        if (down.started_ns or found_ns) >= scale.begin_ns:
+            picture.leaders.append(_downtime_bar(down, scale, rails[down.node] - 8, found_ns))
+    _draw_messages(picture, [one for one in messages if {one.sender, one.receiver} <= {*rails}], rails, scale)
+    picture.found = [Label(scale.at(found_ns), rail, "") for name, rail in rails.items() if name == offender]
+    draw_axis(picture, (), scale)
+    return picture
 
 
 def _scale(messages: Sequence[_Message], downs: Sequence[_Downtime], found_ns: int) -> Scale:
@@ -226,34 +208,29 @@ def _downtime_bar(down: _Downtime, scale: Scale, y: float, found_ns: int) -> Bar
 
 def _draw_messages(picture: Drawing, messages: Sequence[_Message], rails: Mapping[str, float], scale: Scale) -> None:
     """Draws the message arrows, omitting labels that would overlap. The tooltip always has the full text."""
-    label_end_by_y: dict[float, float] = {}
+    free: dict[float, float] = {}  # for each height of labels, the position from which it is free
     for message in messages:
-        if message.sender in rails and message.receiver in rails:
-            arrow = _arrow(message, rails[message.sender], rails[message.receiver], scale)
-            if arrow.text_x < label_end_by_y.get(arrow.text_y, 0.0):
-                arrow.text = ""
-            else:
-                label_end_by_y[arrow.text_y] = arrow.text_x + 6 + SMALL_PX * len(arrow.text)
-            picture.arrows.append(arrow)
-
-
-def _arrow(message: _Message, from_y: float, to_y: float, scale: Scale) -> Arrow:
-    x = scale.at(message.sent_ns)
-    right_edge = scale.positions[-1]
-    points_down = to_y > from_y
-    margin = 9 if points_down else -9  # the arrow starts and ends this far from the rails
-    has_arrived = message.until_ns is not None and not message.lost
-    label = _label(message)
-    title = f"{message.sender} to {message.receiver}: {message.text}"
-    return Arrow(
-        x=x,
-        y=from_y + margin,
-        end_x=right_edge if message.until_ns is None else scale.at(message.until_ns),
-        end_y=to_y - margin if has_arrived else (from_y + to_y) / 2,
-        text=label,
-        text_x=min(x + 6, right_edge - SMALL_PX * len(label)),
-        text_y=from_y + 20 if points_down else from_y - 12,
-        title=f"{title} (lost)" if message.lost else title,
-        kind="vote" if message.text.startswith(_VOTES) else "other",
-        lost=message.lost,
-    )
+        x, from_y, to_y = scale.at(message.sent_ns), rails[message.sender], rails[message.receiver]
+        points_down = to_y > from_y
+        margin = 9 if points_down else -9  # the arrow starts and ends this far from the rails
+        arrived = message.until_ns is not None and not message.lost
+        end_x = scale.positions[-1] if message.until_ns is None else scale.at(message.until_ns)
+        label, text_y = _label(message), from_y + (20 if points_down else -12)
+        text_x = min(x + 6, scale.positions[-1] - SMALL_PX * len(label))
+        fits = free.get(text_y, 0.0) <= text_x
+        if fits:
+            free[text_y] = text_x + 6 + SMALL_PX * len(label)
+        picture.arrows.append(
+            Arrow(
+                x=x,
+                y=from_y + margin,
+                end_x=end_x,
+                end_y=to_y - margin if arrived else (from_y + to_y) / 2,
+                text=label if fits else "",
+                text_x=text_x,
+                text_y=text_y,
+                title=f"{message.sender} to {message.receiver}: {message.text}{' (lost)' if message.lost else ''}",
+                kind="vote" if message.text.startswith(_VOTES) else "other",
+                lost=message.lost,
+            )
+        )
