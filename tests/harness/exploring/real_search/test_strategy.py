@@ -75,6 +75,7 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
     assert "wipe" not in own.kinds
 
 
+@pytest.mark.heavy
 def test_every_family_meets_every_kind_of_operation_and_every_load_shape_early():
     space = space_of()
     trials, _ = search(space, 20)
@@ -185,6 +186,7 @@ def test_later_runs_use_the_services_that_a_run_has_corrected(monkeypatch):
     assert (after(space, choices={"services": ["db1"]}).choices["services"], read) == (["db1"], [["db1"]])
 
 
+@pytest.mark.heavy
 def test_slow_links_need_packet_faults_and_get_the_long_timeout():
     backgrounds = {after(space_of(nemesis="kill"), number).background for number in range(11)}
     assert backgrounds == {"", "light load", "light load, idle", "trickle"}
