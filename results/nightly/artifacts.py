@@ -129,5 +129,5 @@ def portable_path(path: Path) -> Path:
 
 
 def repeat_command(run: Path) -> str:
-    """Returns the command that repeats a run. A reduced schedule is run anew, since a replay would end early."""
+    """Returns the command that repeats a run. A reduced schedule is run again, since a replay would end early."""
     return command_for("run", run / REPRODUCER) if (run / REPRODUCER).exists() else replay_command(run)
