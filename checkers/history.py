@@ -17,6 +17,7 @@ import msgspec
 
 from raftstorm.checkers.errors import HistoryError, describe_validation_error
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.fault_outcomes import with_deviations
 from raftstorm.checkers.operations.operation import PENDING, READS, Operation, Table, is_irregular, operation
 
 if TYPE_CHECKING:
@@ -150,9 +151,9 @@ class History:
 
     @cached_property
     def nemesis(self) -> Sequence[Event]:
-        if (lazy := as_lazy_events(self.events)) is not None:
-            return tuple(lazy.for_process(NEMESIS))
-        return tuple(event for event in self.events if event.process == NEMESIS)
+        lazy = as_lazy_events(self.events)
+        events = self.events if lazy is None else lazy.for_process(NEMESIS)
+        return tuple(with_deviations([event for event in events if event.process == NEMESIS]))
 
     @cached_property
     def read_modes(self) -> Collection[str]:

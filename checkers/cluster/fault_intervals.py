@@ -23,8 +23,11 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple, TypeVar
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_effects import Effect, Effects, declared_effects, effects_of
+from raftstorm.checkers.fault_outcomes import DEVIATION, Deviation, deviation_of
 from raftstorm.checkers.operations.operation import Operation
 
 TOOK_EFFECT: Final = "took_effect_ns"
@@ -96,7 +99,7 @@ class FaultInterval:
     id: str
     kind: str
     begin: Event | None = None
-    """The request to inject the fault."""
+    """The request to inject the fault. After a `deviation`, it has the kind, value and effects of what was done."""
     begun: Event | None = None
     """The result of the injection: ok if it had an effect, fail if it had none, and info if that is unknown."""
     end: Event | None = None
@@ -115,6 +118,11 @@ class FaultInterval:
         return [event for event in (self.begin, self.begun, self.end, self.ended) if event is not None]
 
     @property
+    def deviation(self) -> Deviation | None:
+        """How the injection differed from its plan. `kind`, `effects` and `details` describe what it did instead."""
+        return deviation_of(self.begun)
+
+    @property
     def effects(self) -> Effects:
         return effects_of(self.events[0]) if self.events else frozenset()
 
@@ -125,6 +133,7 @@ class FaultInterval:
         for event in (self.begin, self.begun):
             if event is not None and isinstance(event.value, dict):
                 details |= event.value
+        details.pop(DEVIATION, None)
         return details
 
     def names(self, detail: str) -> list[str]:
@@ -144,7 +153,7 @@ class FaultInterval:
 
     @property
     def uncertain(self) -> bool:
-        """True if the harness failed or was killed during the injection, so that the effect is unknown."""
+        """True if the injection was interrupted or could not be verified, so that the effect is unknown."""
         return self.begun is None or self.begun.type is EventType.INFO
 
     @property
@@ -294,6 +303,9 @@ def _attach(fault: FaultInterval, event: Event) -> None:
         fault.begin = event
     else:
         fault.begun = event
+        if DEVIATION in value and fault.begin is not None:
+            fault.kind = type(fault)(fault.id, event.f).kind  # a subclass makes it safe to display
+            fault.begin = replace(fault.begin, f=event.f, value=value, effects=event.effects)
 
 
 def injected_faults(

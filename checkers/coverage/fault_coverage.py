@@ -1,7 +1,7 @@
 """Checks that the requested faults took effect.
 
 A fault counts only with evidence from its target, recorded on the nemesis events: `ok` if it took effect, `fail` if it
-did not, `info` if the harness lost control. If a requested kind never took effect, the verdict is unknown.
+did not, `info` if that is unknown. If a requested kind never took effect, the verdict is unknown.
 
 A fault on links must also have met traffic other than the harness's probes. That is known only once it is healed, so
 such a fault can be `ok` in the history and still not count. If a history has no traffic counts, as in the simulator,
@@ -12,12 +12,15 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.fault_effects import CHILD
+from raftstorm.checkers.fault_outcomes import NO_EFFECT as NO_EFFECT
+from raftstorm.checkers.fault_outcomes import Obstacle, deviation_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Result, Verdict
 
@@ -26,7 +29,6 @@ BYPASS: Final = "bypass"
 AFFECTED: Final = "affected"
 """The evidence key that counts, by link, the traffic other than probes that a fault has met so far."""
 NO_TRAFFIC: Final = "no-traffic: the nodes sent nothing over the affected links"
-NO_EFFECT: Final = "no-effect"
 NOT_FIRED: Final = f"{NO_EFFECT}: the trigger ended before its event occurred on an available node"
 OPTIONAL: Final = "optional"
 """The field of a begin event that is true if the run does not depend on this fault taking effect."""
@@ -50,8 +52,11 @@ class FaultCoverage:
             reasons.append(f"traffic bypassed a partition: {bypass}")
 
         details: dict[str, Any] = {"faults": table}
+        warnings = _describe_impossible(impossible_faults(nemesis))
         if unfired := [event for event in nemesis if event.error == NOT_FIRED]:
-            details["warnings"] = [_describe_unfired_triggers(unfired)]
+            warnings.append(_describe_unfired_triggers(unfired))
+        if warnings:
+            details["warnings"] = warnings
         return Result(
             checker=self.name,
             verdict=Verdict.UNKNOWN if reasons else Verdict.VALID,
@@ -59,6 +64,34 @@ class FaultCoverage:
             operations=sum(row["asked"] for row in table),
             details=details,
         )
+
+
+class Impossible(NamedTuple):
+    """A kind of fault cannot work on a `target`, which is a node or a link such as "worker->db"."""
+
+    kind: str
+    target: str
+    obstacle: Obstacle
+
+
+def impossible_faults(nemesis: Sequence[Event]) -> list[Impossible]:
+    """Returns what met an obstacle in a run, once each, unless it worked there at another time."""
+    found: set[Impossible] = set()
+    for deviation in filter(None, map(deviation_of, nemesis)):
+        found.update(Impossible(deviation.planned, *each) for each in deviation.obstacles.items())
+    for fault in injected_faults(nemesis):
+        obstacles = [Obstacle.NO_CHILD] if fault.details.get(CHILD) else set(Obstacle) - {Obstacle.NO_CHILD}
+        if fault.effective:
+            targets = fault.names("links") or fault.names("targets")
+            found -= {Impossible(fault.kind, target, obstacle) for target in targets for obstacle in obstacles}
+    return sorted(found)
+
+
+def _describe_impossible(impossible: Sequence[Impossible]) -> list[str]:
+    targets: dict[tuple[str, Obstacle], list[str]] = {}
+    for each in impossible:
+        targets.setdefault((each.kind, each.obstacle), []).append(each.target)
+    return [f"A {kind} fault was not possible on {', '.join(on)}: {why.text}." for (kind, why), on in targets.items()]
 
 
 def _optional_kinds(nemesis: Sequence[Event]) -> set[str]:
@@ -130,6 +163,9 @@ def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[d
     for event in nemesis:
         if event.fault is not None:
             _count(rows[event.f], event)
+            if (deviation := deviation_of(event)) and deviation.planned in rows:
+                rows[deviation.planned]["reason"] = f"{NO_EFFECT}: {deviation.reason}"
+                rows[event.f]["asked"] += event.f != deviation.planned
     # Some faults were confirmed at their injection, and only later turned out to have had no effect.
     for event in idle_faults(nemesis):
         rows[event.f]["effective"] -= 1

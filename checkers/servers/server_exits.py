@@ -25,6 +25,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import (
     CHILD,
     CRASHES,
+    SILENT,
     Effect,
     Effects,
     declaration_advice,
@@ -183,7 +184,8 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
     periods = [
         _downtime(fault, final_heal_failed)
         for fault in faults
-        if effects_of(fault.recorded[0]) & (CRASHES | MAKES_SERVERS_QUIT)
+        if fault.effects & (CRASHES | MAKES_SERVERS_QUIT)
+        if fault.in_force or fault.deviation is None  # a failure without that record may have done something
     ]
     if restart := [event for event in events if event.f == FINAL_RESTART]:
         periods.append(_final_downtime(restart[0], restart[-1]))
@@ -192,7 +194,7 @@ def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
 
 def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
     """Returns a fault's period. The final heal is the one that ends all faults after the main phase."""
-    request, injection_result = fault.recorded[0], fault.begun
+    request, injection_result = fault.events[0], fault.begun
     targets, effects = request.value.get("targets", ()), effects_of(request)
     heals = [event for event in fault.recorded if event.value.get("action") == "end"]
     heal_failed = any(event.type is EventType.FAIL for event in heals)
@@ -217,7 +219,7 @@ def _downtime(fault: FaultInterval, final_heal_failed: bool) -> Downtime:
         end=end,
         stayed_down=heal_failed,
         graceful=any(map(_is_graceful_stop, fault.recorded)),
-        kills_child=bool(fault.details.get(CHILD)),
+        kills_child=fault.in_force and bool(fault.details.get(CHILD)),
         undeclared_kind=fault.kind if declared_effects(request) is None else None,
     )
 
@@ -365,6 +367,8 @@ def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:
         was_being_healed = last.end is not None and last.end.time < exited.time
         return f" while {last.phrase} was being healed" if was_being_healed else f" during {last.phrase}"
     last = max(recent, key=attrgetter("until_ns", "from_ns"))
+    if last.details.get(SILENT):  # it never ends
+        return f" after {last.phrase}"
     return f", {(exited.time - last.until_ns) / 1e9:.1f} s after {last.phrase} ended"
 
 

@@ -28,7 +28,7 @@ import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import SILENT, Effect
 from raftstorm.checkers.servers.server_exits import (
     ORDERLY_CODES,
     RECENT_NS,
@@ -172,7 +172,9 @@ class _Faults:
             return list(node.layout.dependencies)
         faulty_nodes: set[str] = set()
         for fault in fault_intervals(self.events, FaultInterval):
-            if fault.overlaps(since_ns, exited.time):
+            # A silent drop never ends for the process that had the connection.
+            is_silenced = fault.details.get(SILENT) and fault.effective and node.name in fault.names("targets")
+            if fault.overlaps(min(since_ns, exited.started) if is_silenced else since_ns, exited.time):
                 faulty_nodes.update(fault.names("targets"))
                 for link in (*fault.names("cut"), *fault.names("links")):
                     faulty_nodes.update(link.split("->"))

@@ -59,7 +59,7 @@ class ClientOutage:
         if self.partition is None:
             return await clients.cut(fault, self.links)
         if capabilities.network is None:
-            return Evidence(effective=False, reason="this run cannot partition its nodes")
+            return Evidence.refused("this run cannot partition its nodes")
         return _combine(await self.partition.begin(fault, capabilities), await clients.cut(fault, self.links))
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:

@@ -54,7 +54,7 @@ class SilentDrop(ConnectionResets):
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
         if not isinstance(capabilities.resets, SilencesConnections):
-            return Evidence(effective=False, reason="a silent drop needs nodes in containers")
+            return Evidence.refused("a silent drop needs nodes in containers")
         return await capabilities.resets.silence(fault, self.links)
 
 

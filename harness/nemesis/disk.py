@@ -72,7 +72,7 @@ class FaultyDisks:
         if self.shape in FAILURES:
             return await disks.fail(self.targets, DiskFailure(self.shape))
         if not isinstance(disks, DiskCalls):
-            return Evidence(effective=False, reason="only the faulty disk of a real node can affect a single call")
+            return Evidence.refused("only the faulty disk of a real node can affect a single call")
         return await disks.disturb_call(self.targets, self.shape)
 
     async def end(self, fault: str, capabilities: Capabilities) -> Evidence:

@@ -1,14 +1,15 @@
 """Runs one fault, from its `Begin` command until it is healed. Each fault has its own task, so none delays another.
 
 1. Plan. The fault's kind chooses targets from a view of the cluster, and returns an `Injection`.
-2. Inject, and verify the effect. Without a target or an effect, go back to step 1 after a moment.
+2. Inject, and record what was done (checkers/fault_outcomes.py). Unless that is verified and of the planned kind, heal
+   it at once, and go back to step 1 after a moment.
 3. Sustain the fault until its end is requested.
 4. Heal, with retries. A fault that could not be healed keeps its injection, and the nemesis calls `heal` again later.
 
 Each pass through step 1 is a *poll*. The history records *attempts*, each with an id. For the command f3, for example:
 
     polls 1-3   there is no leader to kill   f3     fail (no-target), recorded once
-    poll 4      the kill has no effect       f3.2   fail (no-effect), and undone
+    poll 4      the server is already down   f3.2   fail (no-effect)
     poll 5      the kill works               f3.3   ok
 
 A command is *random* if it neither gives `exact` details nor must `insist` on its variant. Only then may a retry use
@@ -26,7 +27,9 @@ from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.crash_points import SEMANTICS
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_outcomes import NO_EFFECT, Deviation, Done, Obstacle, Outcome
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group
@@ -60,6 +63,8 @@ MAX_HEAL_ATTEMPTS: Final = 8
 HEAL_BACKOFF_S: Final = 0.25
 """Doubles after each attempt. In total, it lets a server that another fault killed restart and report its clock."""
 MAX_HEAL_BACKOFF_S: Final = 1.0
+OBSTACLE_MEMORY_NS: Final = 30_000_000_000
+"""How long random faults avoid what could not work. A server may yet write its first file, or open a connection."""
 QUORUM_RECOVERING: Final = "a quorum was lost, and has not recovered yet"
 
 
@@ -85,6 +90,10 @@ class FaultContext:
     """The stage of each waiting fault whose kind runs in stages: all upgrades, for example, precede all downgrades."""
     fired_points: list[str] = field(default_factory=list)
     """The crash points that triggers pass over, because one has fired there."""
+    avoided_until_ns: dict[tuple[str, str], int] = field(default_factory=dict)
+    """For each kind of fault and node or link that had an `Obstacle`, when random faults may try it again."""
+    simulated: bool = False
+    """A simulation records every ineffective attempt as a failure, so that stored seeds replay unchanged."""
 
 
 def held_by(injection: Injection | None) -> tuple[str, ...]:
@@ -104,6 +113,8 @@ class FaultLifecycle:
         self._end_requested = context.world.future()
         self._injection: Injection | None = None
         """Set for as long as the fault may be active."""
+        self._outcome: Outcome | None = None
+        """What the latest attempt did, if it deviated from its plan."""
         self._variant = ""
         self._view = ClusterView(())
         """The view from which the latest attempt was planned."""
@@ -273,16 +284,21 @@ class FaultLifecycle:
         injection = self._kind.plan(self._variant, view, rng)
         if must_spare_nodes and held_by(injection):
             raise NoTarget(QUORUM_RECOVERING)
+        places, now_ns = injection.describe().get("links") or injection.targets, self._context.world.now()
+        avoided = [now_ns < self._context.avoided_until_ns.get((self._kind.name, str(place)), 0) for place in places]
+        if self._is_random and avoided and all(avoided):
+            raise NoTarget(f"it did not work on {', '.join(places)} earlier")
         return injection
 
     def _log_new_attempt(self, injection: Injection | None) -> LoggedAction:
         """Starts a new injection attempt, with its own id in the history."""
         self._attempts += 1
+        self._outcome = None
         self.fault = self._command.fault if self._attempts == 1 else f"{self._command.fault}.{self._attempts}"
         return self._log_action("begin", injection)
 
     async def _inject(self, injection: Injection) -> bool:
-        """Injects the fault, and undoes it if it has no effect. Returns True if it is now active, or might be."""
+        """Injects the fault. Returns True if it is now active, or might be."""
         entry = self._log_new_attempt(injection)
         try:
             evidence = await injection.begin(self.fault, self._context.capabilities)
@@ -296,13 +312,38 @@ class FaultLifecycle:
             if affected_traffic(evidence.details) == 0 and self._is_random:  # it is None if traffic was not counted
                 self._context.on_idle(self._command)
             return True
+        if not self._context.simulated:
+            return await self._handle_deviation(injection, entry, evidence)
+        undone = await self._undo(injection)
+        entry.fail(f"{NO_EFFECT}: {evidence.reason}", {"begin": evidence.details, "undo": undone.details})
+        return not undone.effective
+
+    async def _handle_deviation(self, injection: Injection, entry: LoggedAction, evidence: Evidence) -> bool:
+        """Records what an ineffective injection did. Returns True if that stays active."""
+        done = dict.fromkeys(injection.targets, Done.UNKNOWN) if evidence.done is None else evidence.done
+        obstacles = evidence.obstacles
+        if self._view.busy or self._context.get_view().busy.difference(self.held):  # peers that are down have none
+            obstacles = {place: each for place, each in obstacles.items() if each is not Obstacle.NO_CONNECTION}
+        for place in obstacles:
+            self._context.avoided_until_ns[self._kind.name, place] = self._context.world.now() + OBSTACLE_MEMORY_NS
+        deviation = Deviation(self._kind.name, str(evidence.reason), done, obstacles)
+        if set(done.values()) <= {Done.NOTHING}:
+            await self._undo(injection)  # a capability may have reserved the nodes
+        self._outcome = entry.deviate(deviation, evidence.details)
+        if self._outcome.type is EventType.OK and self._outcome.f == self._kind.name:
+            self._context.effective.add(self._kind.name)
+        elif self._outcome.type is not EventType.FAIL:
+            await self.heal()
+            self.is_healing = self._injection is not None
+        return self._injection is not None
+
+    async def _undo(self, injection: Injection) -> Evidence:
         undone = await self._end_repeatedly(injection)
         if undone.effective:
             self._injection = None
         else:
             self.heal_error = undone.reason
-        entry.fail(f"no-effect: {evidence.reason}", {"begin": evidence.details, "undo": undone.details})
-        return not undone.effective
+        return undone
 
     def _note_traffic(self, evidence: Evidence) -> None:
         if affected_traffic(evidence.details):
@@ -322,7 +363,7 @@ class FaultLifecycle:
 
     def _start_sustaining(self, injection: Injection) -> Task[None] | None:
         sustain = getattr(injection, "sustain", None)
-        if sustain is None:
+        if sustain is None or self._outcome is not None:  # it would go on with the plan, and not with what is recorded
             return None
         return self._context.world.spawn(self._run_sustain(sustain), name=f"sustain-{self.fault}")
 
@@ -408,6 +449,9 @@ class FaultLifecycle:
         effects = declared_by(self._kind, self._injection)
         if Effect.LOSES_UNSYNCED_DATA in (effects or ()):
             value = value | self._power_semantics()
+        if (outcome := self._outcome) is not None:
+            value = value | {name: outcome.value[name] for name in ("kind", "variant", "targets")}
+            return LoggedAction(self._context.sink, outcome.f, value, fault=self.fault, effects=outcome.effects)
         return LoggedAction(self._context.sink, self._kind.name, value, fault=self.fault, effects=effects)
 
     def _power_semantics(self) -> dict[str, str]:

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any, Protocol
 
 from raftstorm.checkers.events import NEMESIS, EventType
-from raftstorm.checkers.fault_effects import Effects
+from raftstorm.checkers.fault_outcomes import NO_EFFECT, Deviation, Outcome
 
 
 class EventSink(Protocol):
@@ -28,8 +29,8 @@ class EventSink(Protocol):
 class LoggedAction:
     """A nemesis action in the history. Creating it records the invocation, and each method records a completion.
 
-    `ok` means that the effect was verified. `fail` means that there was no target or no effect, and that everything was
-    undone. `info` means that the harness lost control of a node, so the fault counts as active until it is healed."""
+    `ok` means that the effect was verified, and `fail` that nothing was done. `info` means that the effect is unknown,
+    so the fault counts as active until it is healed."""
 
     def __init__(
         self,
@@ -38,11 +39,19 @@ class LoggedAction:
         value: dict[str, Any],
         *,
         fault: str | None = None,
-        effects: Effects | None = None,
+        effects: Iterable[str] | None = None,
     ) -> None:
         self._sink, self._f, self._value, self._fault = sink, f, value, fault
         self._effects = None if effects is None else sorted(map(str, effects))
         self._record(EventType.INVOKE)
+
+    def deviate(self, deviation: Deviation, evidence: Any) -> Outcome:
+        """Records what was done instead of the plan, and returns that."""
+        outcome = deviation.outcome(self._value, self._effects)
+        self._f, self._value, self._effects = outcome.f, outcome.value, outcome.effects
+        error = None if outcome.type is EventType.OK else f"{NO_EFFECT}: {deviation.reason}"
+        self._record(outcome.type, error=error, evidence=evidence)
+        return outcome
 
     def ok(self, evidence: Any) -> None:
         self._record(EventType.OK, evidence=evidence)

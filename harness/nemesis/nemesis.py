@@ -82,7 +82,7 @@ class Nemesis:
         self._statuses = statuses
         self._topology = topology
         self._leadership = leadership
-        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle)
+        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle, simulated=simulated)
         if leadership is not None:
             self._context = replace(self._context, locate=leadership.locate, find_leaders=leadership.find_role_leaders)
         self._quorum_recovery = QuorumRecovery()

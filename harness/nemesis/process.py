@@ -61,7 +61,7 @@ class KillChild(Kill):
 
     async def begin(self, fault: str, capabilities: Capabilities) -> Evidence:
         if not isinstance(capabilities.processes, KillsChildren):
-            return Evidence(effective=False, reason="the servers of this backend have no child processes")
+            return Evidence.refused("the servers of this backend have no child processes")
         return await capabilities.processes.kill_child(self.targets)
 
 

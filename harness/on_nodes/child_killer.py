@@ -1,4 +1,4 @@
-"""`child_killer.py PID` kills one descendant of a process, and prints what it killed as JSON.
+"""`child_killer.py PID` kills one descendant of a process, and prints what it killed, if anything, as JSON.
 
 Like the kernel's OOM killer, it takes the one with the most resident memory. It spares those with children of their
 own, which are supervisors or wrappers.
@@ -52,7 +52,7 @@ def kill_child(root: int) -> dict[str, object]:
                     sys.exit(f"process {pid} survived SIGKILL")
                 time.sleep(0.01)
             return {"pid": pid, "name": processes[pid].name}
-    sys.exit("its server has no child process")
+    return {}
 
 
 if __name__ == "__main__":

@@ -14,6 +14,7 @@ from typing import Any
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.crash_points import was_strict
 from raftstorm.checkers.events import LOAD, NOTE, Event, EventType
+from raftstorm.checkers.fault_outcomes import DEVIATION
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
@@ -56,7 +57,7 @@ def script_from_history(
         if event.time < begins_ns or request_ns >= ends_ns:
             continue
         fault_id = event.fault.partition(".")[0]  # retries have the ids f1.2, f1.3, ...
-        if written_by_user := (requests or {}).get(fault_id):
+        if DEVIATION not in event.value and (written_by_user := (requests or {}).get(fault_id)):
             exact = written_by_user
         elif by_role(fault_id):
             exact = _on_leader_of_role(_details(event, roles(request_ns)), event)
@@ -80,16 +81,15 @@ def script_from_history(
 
 
 def _begun(history: History) -> Iterator[Event]:
-    """Yields the beginning of each fault that took effect, or that was still being applied when the run ended.
+    """Yields the beginning of each fault that took effect, was not verified, or was being applied when the run ended.
 
-    The latter has no outcome, but may be what ended the run. The faults that a trigger injected are left out, because
-    the trigger injects them again."""
+    The faults that a trigger injected are left out, because the trigger injects them again."""
     begins = [event for event in _fault_events(history, "begin") if TRIGGERED_BY not in event.value]
     with_outcome = {event.fault for event in begins if event.type is not EventType.INVOKE}
     for event in begins:
         if event.type is EventType.OK:
             yield event
-        elif event.fault not in with_outcome:
+        elif event.fault not in with_outcome or (event.type is EventType.INFO and DEVIATION in event.value):
             with suppress(BadInput):  # some faults choose their targets only while they are applied
                 _details(event, node_roles={})  # raises if the event has no targets
                 yield event

@@ -19,6 +19,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
+from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.checkers.servers.server_exits import SILENT_FOR
 from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
@@ -166,7 +167,8 @@ class DiskCapability(NodeCapability):
     async def _check_disk_used(self, node: Node) -> None:
         """Raises FaultError if the server keeps its data outside the faulty disk, where a fault would test nothing."""
         if not await self._is_disk_used(node):
-            raise FaultError(f"{node.name}: the server has written nothing to its volumes; is its data directory one?")
+            message = f"{node.name}: {Obstacle.NOTHING_WRITTEN.text}; is its data directory one?"
+            raise FaultError(message, Done.NOTHING, Obstacle.NOTHING_WRITTEN)
 
     async def _is_disk_used(self, node: Node) -> bool:
         find_written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
@@ -186,7 +188,7 @@ class DiskCapability(NodeCapability):
     async def _kill(self, node: Node) -> Details:
         killed = await self._processes.kill([node.name])
         if killed.reason:
-            raise FaultError(killed.reason)
+            raise FaultError(killed.reason, killed.done[node.name] if killed.done else Done.UNKNOWN)
         return {"killed": killed.details[node.name]["pid"]}
 
     async def _try_start(self, node: Node) -> Details:
@@ -252,15 +254,15 @@ class ShellPower(DiskCapability):
         state = await signal(node, pid, "KILL", UNTIL_GONE)
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
-        if torn and not outage["at_work"]:  # the timeout cut the power, rather than a call of the server
-            raise FaultError(
-                f"{node.name}: the server did not sync anything that could be torn within {OPERATION_WAIT_S:g} s"
-            )
         if "call" in outage:
             outage["summary"] = f"the power failed just before a {outage['call']} call on {outage['path']}"
         if outage["lost_bytes"] or outage["names"]:
             outage["caveat"] = _UNSEEN_SYNCS
-        return {"pid": pid, "state": state, **outage}
+        details = {"pid": pid, "state": state, **outage}
+        if torn and not outage["at_work"]:  # the timeout cut the power, rather than a call of the server
+            message = f"{node.name}: the server did not sync anything that could be torn within {OPERATION_WAIT_S:g} s"
+            raise FaultError(message, Done.POWER, details=details)
+        return details
 
     async def _request_cut(self, node: Node, command: dict[str, Any]) -> Details:
         """Asks the disk to cut the power, and returns its report."""
@@ -355,9 +357,9 @@ class CorruptibleDisks(DiskCapability, ABC):
     ) -> Evidence:
         among = file_patterns(self._system, file_kind)
         if not among:
-            return evidence({}, [f"{self._system.name} does not declare which files hold its {file_kind}"])
+            return Evidence.refused(f"{self._system.name} does not declare which files hold its {file_kind}")
         if error := majority_error(self._corrupted.union(names), self._nodes):
-            return evidence({}, [error])
+            return Evidence.refused(error)
         self._corrupted.update(names)
         return await self._each(names, lambda node: self._corrupt(node, corruption, among), corruption)
 
@@ -373,7 +375,7 @@ class CorruptibleDisks(DiskCapability, ABC):
         killed = await self._kill(node)
         damage = choose_damage(await self._synced_files(node), corruption, self._rng, among)
         if damage is None:
-            raise FaultError(f"{node.name}: there is no file that could be damaged that way")
+            raise FaultError(f"{node.name}: there is no file that could be damaged that way", Done.KILL)
         return {**killed, **await self._apply_damage(node, damage), **await self._try_start(node)}
 
     @abstractmethod
@@ -407,7 +409,9 @@ class ShellDisks(CorruptibleDisks):
     async def _disturb_call(self, node: Node, outcome: str) -> Details:
         [call] = await request_disk(node, {"do": "disturb", "outcome": outcome, "within_s": OPERATION_WAIT_S})
         if not call:
-            raise FaultError(f"{node.name}: the server did not change or sync a file within {OPERATION_WAIT_S:g} s")
+            raise FaultError(
+                f"{node.name}: the server did not change or sync a file within {OPERATION_WAIT_S:g} s", Done.NOTHING
+            )
         if outcome != "stall":
             self._failed.add(node.name)
         effect = "was stalled" if outcome == "stall" else f"failed with {outcome.upper()}"

@@ -8,6 +8,7 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.fault_intervals import TOOK_EFFECT
+from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
@@ -24,6 +25,14 @@ Details = dict[str, Any]
 
 class FaultError(Exception):
     """A fault could not be injected, verified or healed. The message becomes part of the evidence."""
+
+    def __init__(
+        self, message: str, done: Done = Done.UNKNOWN, obstacle: Obstacle | None = None, details: Details | None = None
+    ) -> None:
+        super().__init__(message)
+        self.done = done
+        self.obstacle = obstacle
+        self.details = {**(details or {}), "trouble": message}
 
 
 async def run(node: Node, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> str:
@@ -57,12 +66,18 @@ def took_effect(world: World, start_ns: int) -> Details:
     return {TOOK_EFFECT: [start_ns, world.now()]}
 
 
-async def on_each(world: World, actions: Mapping[str, Awaitable[Details]], *, name: str) -> Evidence:
-    """Runs an action on each node concurrently.
+async def on_each(
+    world: World, actions: Mapping[str, Awaitable[Details]], *, name: str, does: Done = Done.PLANNED
+) -> Evidence:
+    """Runs an action on each node concurrently. `does` is what an action has done if it succeeds.
 
     If any action fails, the evidence is marked ineffective but still has every node's details."""
-    response = await gather(world, {node: _details_or_error(action) for node, action in actions.items()}, name=name)
-    return evidence(response, [details["trouble"] for details in response.values() if "trouble" in details])
+    results = await gather(world, {node: _details_or_error(action) for node, action in actions.items()}, name=name)
+    errors = {node: result for node, result in results.items() if isinstance(result, FaultError)}
+    result = evidence(results | {node: error.details for node, error in errors.items()}, map(str, errors.values()))
+    result.done = {node: errors[node].done if node in errors else does for node in results}
+    result.obstacles = {node: error.obstacle for node, error in errors.items() if error.obstacle}
+    return result
 
 
 class NodeCapability:
@@ -73,15 +88,17 @@ class NodeCapability:
         self._nodes = by_name(nodes)
         self._system = system
 
-    async def _each(self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
-        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name)
+    async def _each(
+        self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str, does: Done = Done.PLANNED
+    ) -> Evidence:
+        return await on_each(self._world, {node: action(self._nodes[node]) for node in names}, name=name, does=does)
 
 
-async def _details_or_error(action: Awaitable[Details]) -> Details:
+async def _details_or_error(action: Awaitable[Details]) -> Details | FaultError:
     try:
         return await action
     except FaultError as error:
-        return {"trouble": str(error)}
+        return error
 
 
 def by_name(nodes: Iterable[Node]) -> dict[str, Node]:

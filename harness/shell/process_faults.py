@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
+from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.on_nodes import child_killer
 from raftstorm.harness.plugins.node import Node
@@ -40,13 +41,13 @@ POLICY_DELAY_S: Final = 0.5
 
 class ShellProcesses(NodeCapability):
     async def kill(self, names: Collection[str]) -> Evidence:
-        return await self._each(names, self._kill, "kill")
+        return await self._each(names, self._kill, "kill", Done.KILL)
 
     async def kill_child(self, names: Collection[str]) -> Evidence:
         return await self._each(names, self._kill_child, "kill-child")
 
     async def stop(self, names: Collection[str]) -> Evidence:
-        return await self._each(names, self._stop, "stop")
+        return await self._each(names, self._stop, "stop", Done.TERMINATE)
 
     async def restart(self, names: Collection[str], *, prove: bool = True) -> Evidence:
         return await self._each(names, self._restart if prove else self._start, "restart")
@@ -69,7 +70,9 @@ class ShellProcesses(NodeCapability):
     async def _kill_child(self, node: Node) -> Details:
         command = python_command(node, _CHILD_KILLER, str(await running_pid(self._system, node)))
         start_ns = self._world.now()
-        return {**json.loads(await run(node, command)), "state": GONE, **took_effect(self._world, start_ns)}
+        if not (child := json.loads(await run(node, command))):
+            raise FaultError(f"{node.name}: {Obstacle.NO_CHILD.text}", Done.NOTHING, Obstacle.NO_CHILD)
+        return {**child, "state": GONE, **took_effect(self._world, start_ns)}
 
     async def _stop(self, node: Node) -> Details:
         """Like `docker stop`, signals only the main process, which is responsible for its children."""
@@ -174,5 +177,5 @@ async def running_pid(system: System, node: Node) -> int:
     """Returns the pid of a node's server, or raises FaultError if it is down."""
     pid = await node_pid(system, node)
     if pid is None:
-        raise FaultError(f"{node.name}: no server process is running")
+        raise FaultError(f"{node.name}: no server process is running", Done.NOTHING)
     return pid

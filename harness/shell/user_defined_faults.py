@@ -10,6 +10,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.fault_outcomes import Done
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import Node
@@ -119,11 +120,11 @@ async def call_method(
             else:
                 result = await getattr(session, method)(**arguments)
     except Definite as error:
-        raise FaultError(f"{label}: {_describe(error)}") from error
+        raise FaultError(f"{label}: {_describe(error)}", Done.NOTHING) from error
     except Exception as error:
         raise ControlError(f"{label}: {_describe(error)}") from error
     if result is False:
-        raise FaultError(f"{label} returned False")
+        raise FaultError(f"{label} returned False", Done.NOTHING)
     return {"returned": _recordable(result)}
 
 
@@ -132,7 +133,7 @@ async def stop_with_method(
 ) -> Details:
     """Like `call_method`, but the server's exit is the evidence, since it often precedes the response."""
     if await node_pid(system, node) is None:
-        raise FaultError(f"{node.name}: the server is not running")
+        raise FaultError(f"{node.name}: the server is not running", Done.NOTHING)
     failure: Exception = ControlError(f"{node.name}: the server was still running {timeout_s:g} s after {method}()")
     details, wait_s = {}, timeout_s
     try:

@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 from docker import DockerClient
 
+from raftstorm.checkers.fault_outcomes import Done
 from raftstorm.harness.backends.docker.engine import engine_errors
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.on_nodes import memory_hog
@@ -148,7 +149,7 @@ class ContainerLimits(NodeCapability):
         )
         pid, before = found["pid"], found["group"]
         if pid is None:
-            raise FaultError(f"{node.name}: no server process is running")
+            raise FaultError(f"{node.name}: no server process is running", Done.NOTHING)
         limit = before.used_bytes + HEADROOM_BYTES
         await self._set(node, mem_limit=limit, memswap_limit=limit)
         now, state, hog_output = await _exhaust_memory(node, pid, limit)

@@ -163,10 +163,10 @@ class LocalDisks(CorruptibleDisks):
         self._damages: dict[str, list[FileDamage]] = {}
 
     async def slow(self, names: Collection[str], sync_s: float) -> Evidence:
-        return evidence({}, [_UNSUPPORTED])
+        return Evidence.refused(_UNSUPPORTED)
 
     async def fail(self, names: Collection[str], failure: DiskFailure) -> Evidence:
-        return evidence({}, [_UNSUPPORTED])
+        return Evidence.refused(_UNSUPPORTED)
 
     async def verify_healed(self) -> Evidence:
         damaged = {name: [change.path.name for change in damages] for name, damages in self._damages.items()}

@@ -50,7 +50,7 @@ class LocalPackets:
     async def impair(self, fault: str, links: Collection[Link], impairment: Impairment) -> Evidence:
         unsupported = [name for name in UNSUPPORTED if getattr(impairment, name)]
         if unsupported:
-            return evidence({}, [f"local links are byte streams and do not support {' and '.join(unsupported)}"])
+            return Evidence.refused(f"local links are byte streams and do not support {' and '.join(unsupported)}")
         await self._relay.execute(Impair(fault, sorted(links), impairment))
         if impairment.connection:  # test data cannot show it, so the evidence is what has been held in the end
             return _with_counts(await self.verify_active(fault), await self._count_affected(fault))

@@ -207,7 +207,7 @@ class _Diagnosis:
         return Check(item, False, found, hint)
 
     async def _try_fault(self, kind: FaultKind, variant: str) -> tuple[bool | None, str]:
-        """Injects and heals a fault. Returns whether that worked, or None if it had no target, and a description."""
+        """Injects and heals a fault. Returns whether that worked, or None if it is not possible, and a description."""
         try:
             injection = kind.plan(variant, self._view(), self.world.random(kind.name))
             try:
@@ -219,6 +219,8 @@ class _Diagnosis:
             return None, f"no target: {error}"
         except RaftstormError as error:
             return False, str(error)
+        if begun.obstacles and ended.effective:
+            return None, f"not possible: {begun.reason}"
         if not begun.effective:
             return False, f"had no effect: {begun.reason}"
         if not ended.effective:

@@ -13,6 +13,7 @@ from enum import StrEnum
 from typing import Any, Final, Literal, NamedTuple, Protocol, runtime_checkable
 
 from raftstorm.checkers.crash_points import LINUX_ANY_BYTE
+from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.harness.on_nodes.link_impairment import Impairment
 from raftstorm.harness.plugins.node.trigger_steps import Step
 from raftstorm.harness.world import Future
@@ -30,6 +31,15 @@ class Evidence:
     """JSON values, by node or link: probes, counters, process states, clock readings."""
     reason: str | None = None
     """Why it was not effective, naming the node."""
+    done: dict[str, Done] | None = field(default=None, compare=False)
+    """What an ineffective injection did nevertheless, by node. With None, it may have done anything to its targets."""
+    obstacles: dict[str, Obstacle] = field(default_factory=dict)
+    """The nodes or links on which it cannot work."""
+
+    @staticmethod
+    def refused(reason: str) -> Evidence:
+        """Returns the evidence of an injection that did nothing at all."""
+        return Evidence(effective=False, reason=reason, done={})
 
 
 class Link(NamedTuple):

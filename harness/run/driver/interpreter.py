@@ -358,10 +358,10 @@ class _Thread:
     async def _complete(self, invocation: Invocation, completion: Completion, retire: bool) -> None:
         self._interpreter.completed(invocation, completion)
         self._invocation = None
+        if retire:  # before the back-off, which the end of a phase may cancel
+            await self.retire()
         if completion.back_off_s and not self._interpreter.backs_off_first:
             await self._world.sleep(completion.back_off_s)
-        if retire:
-            await self.retire()
         self._interpreter.freed(self.number)
 
 

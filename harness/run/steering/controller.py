@@ -14,6 +14,7 @@ import msgspec
 
 from raftstorm.checkers.events import LOAD, NEMESIS, NOTE, Event, EventType
 from raftstorm.checkers.fault_effects import Effects, effects_of
+from raftstorm.checkers.fault_outcomes import deviation_of
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
@@ -157,7 +158,8 @@ class Controller:
         leaders = self._leadership.leaders()
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         event = await self._submit(fault, "begin", begin)
-        if event.type is EventType.FAIL:
+        is_healed_at_once = deviation_of(event) and (event.type is EventType.INFO or event.f != request.kind)
+        if event.type is EventType.FAIL or is_healed_at_once:
             self._put(End(fault))  # it may have been partly applied
             raise BadInput(f"{describe_event(event)}.")
         if request.seconds is not None:

@@ -74,13 +74,13 @@ class ClientMembership:
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         name, *others = names
         if others or self._removal is not None:
-            return Evidence(effective=False, reason="only one node can be out of the cluster at a time")
+            return Evidence.refused("only one node can be out of the cluster at a time")
         if name not in self._nodes:
-            return Evidence(effective=False, reason=f"{name} serves no clients, so it is not a member")
+            return Evidence.refused(f"{name} serves no clients, so it is not a member")
         removal = self._removal = _Removal(fault, self._nodes[name])
         # Otherwise a `members` that spells names differently would confirm every removal.
         if not (listed := await self._reach(removal, None, member=True)).effective:
-            return listed
+            return Evidence.refused(str(listed.reason))
         evidence = await self._reach(removal, "remove_member", member=False)
         removal.removed = evidence.effective
         return evidence
@@ -94,7 +94,7 @@ class ClientMembership:
         return evidence
 
     async def transfer(self, to: str) -> Evidence:
-        return Evidence(effective=False, reason="a client cannot transfer the leadership")
+        return Evidence.refused("a client cannot transfer the leadership")
 
     async def verify_healed(self) -> Evidence:
         """`restore` has already verified each node's return."""

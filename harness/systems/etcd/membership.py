@@ -88,7 +88,7 @@ class EtcdMembership:
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         self._removed[fault] = tuple(names)
         if not self._desired_members():
-            return Evidence(effective=False, reason="no member would be left")
+            return Evidence.refused("no member would be left")
         return await self._reconcile()
 
     async def restore(self, fault: str) -> Evidence:
@@ -258,7 +258,7 @@ def peer_url(node: Node) -> str:
 
 def _transfer_evidence(leader: Status, requested: bool) -> Evidence:
     if not requested:
-        return Evidence(effective=False, reason=f"{leader.id} is already the leader")
+        return Evidence.refused(f"{leader.id} is already the leader")
     return Evidence(effective=True, details={"leader": leader.id, "term": leader.term})
 
 
@@ -279,7 +279,7 @@ class EtcdReplacements:
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
         lost = {name for others in self._lost.values() for name in others} | set(names)
         if 2 * len(lost) >= len(self._nodes):
-            return Evidence(effective=False, reason=f"{', '.join(sorted(lost))} would not be a minority")
+            return Evidence.refused(f"{', '.join(sorted(lost))} would not be a minority")
         self._lost[fault] = tuple(names)
         start_ns = self._world.now()
         killed = await self._processes.kill(names)
@@ -288,7 +288,7 @@ class EtcdReplacements:
         timing = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}  # the nodes are unavailable from here on
         removed = await self._membership.remove(fault, names)
         if not removed.effective:
-            return removed
+            return Evidence(effective=False, details=removed.details, reason=removed.reason)  # it did kill them
         self._empty |= set(names)
         wiped = {name: await remove_data(self._nodes[name]) for name in names}
         left = [f"{name} still has {found['left']}" for name, found in wiped.items() if found["left"]]

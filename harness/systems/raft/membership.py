@@ -33,7 +33,7 @@ class RaftMembership:
     async def remove(self, fault: str, names: Collection[str]) -> Evidence:
         self._removed[fault] = tuple(names)
         if not self.desired_members():
-            return Evidence(effective=False, reason="no member would be left")
+            return Evidence.refused("no member would be left")
         return await self._reconcile()
 
     async def restore(self, fault: str) -> Evidence:

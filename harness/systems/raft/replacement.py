@@ -55,7 +55,7 @@ class RaftReplacements:
     async def lose(self, fault: str, names: Collection[str]) -> Evidence:
         lost = {name for loss in self._lost.values() for name in loss.names} | set(names)
         if 2 * len(lost) >= len(self._nodes):
-            return Evidence(effective=False, reason=f"{', '.join(sorted(lost))} together are not a minority")
+            return Evidence.refused(f"{', '.join(sorted(lost))} together are not a minority")
         term = await self._highest_term()
         start_ns = self._world.now()
         killed = await self._processes.kill(names)
@@ -64,7 +64,7 @@ class RaftReplacements:
         after = {IN_FORCE: round((self._world.now() - start_ns) / 1e9, 3)}  # the nodes are unavailable from here on
         removed = await self._membership.remove(fault, names)
         if not removed.effective:
-            return removed
+            return Evidence(effective=False, details=removed.details, reason=removed.reason)  # it did kill them
         settled = await self._membership.settle(names, lost)
         if not settled.effective:
             return settled

@@ -112,7 +112,9 @@ class FakeCluster:
         return word == "fine"
 
     def _evidence(self, method: str, effective: bool) -> Evidence:
-        return Evidence(effective=effective, details={"did": method}, reason=None if effective else f"n3: no {method}")
+        return Evidence(
+            effective=effective, details={"did": method}, reason=None if effective else f"n3: no {method}", done={}
+        )
 
 
 @dataclass

@@ -1,0 +1,151 @@
+"""What an injection did, if that was not what was planned.
+
+The invocation of a fault records the plan. Its completion and its healing record what was done, so that readers of a
+history need no special case:
+
+    what was done                        completion   its kind, targets and effects
+    nothing                              fail         those of the plan
+    one kind of fault, verifiably        ok           those of that fault, such as a power failure that tore nothing
+    something unverified, or a mixture   info         those of the plan, without the nodes that were left alone
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping, Sequence
+from enum import StrEnum
+from typing import Any, Final, NamedTuple
+
+import msgspec
+from msgspec.structs import replace
+
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.fault_effects import Effect
+
+NO_EFFECT: Final = "no-effect"
+DEVIATION: Final = "deviation"
+"""The field of a completion's value that holds its `Deviation`."""
+_COMMON_FIELDS: Final = ("action", "variant", "group", "semantics", "triggered_by")
+"""The fields of a value that are not parameters of one kind of fault."""
+
+
+class Done(StrEnum):
+    """What an injection did to one node. The last three are those kinds of fault, without any parameter."""
+
+    NOTHING = "nothing"
+    UNKNOWN = "unknown"
+    PLANNED = "planned"
+    KILL = "kill"
+    TERMINATE = "terminate"
+    POWER = "power"
+
+
+class Obstacle(StrEnum):
+    """A property of the system that keeps a fault from working."""
+
+    NO_CHILD = "no-child"
+    NO_CONNECTION = "no-connection"
+    NOTHING_WRITTEN = "nothing-written"
+
+    @property
+    def text(self) -> str:
+        return {
+            Obstacle.NO_CHILD: "its server has no child process",
+            Obstacle.NO_CONNECTION: "there was no connection",
+            Obstacle.NOTHING_WRITTEN: "the server has written nothing to its volumes",
+        }[self]
+
+
+class Outcome(NamedTuple):
+    """The fields of an event that say what was done."""
+
+    type: EventType
+    f: str
+    value: dict[str, Any]
+    effects: list[str] | None
+
+
+class Deviation(msgspec.Struct, frozen=True, omit_defaults=True):
+    """How an injection differed from its plan."""
+
+    planned: str
+    """The kind of fault that was requested."""
+    reason: str
+    done: dict[str, Done]
+    obstacles: dict[str, Obstacle] = {}
+    """By node, or by link as in "n1->n2"."""
+
+    def outcome(self, plan: Mapping[str, Any], effects: list[str] | None) -> Outcome:
+        """Returns the completion of a request that had this value and these effects."""
+        affected = {node: done for node, done in self.done.items() if done is not Done.NOTHING}
+        kinds = {self.planned if done is Done.PLANNED else str(done) for done in affected.values()}
+        record = {DEVIATION: msgspec.to_builtins(self)}
+        if not affected:
+            return Outcome(EventType.FAIL, self.planned, {**plan, **record}, effects)
+        if len(kinds) > 1 or Done.UNKNOWN in kinds:
+            targets = [node for node in plan["targets"] if self.done.get(node) is not Done.NOTHING]
+            return Outcome(EventType.INFO, self.planned, {**plan, "targets": targets, **record}, effects)
+        [kind] = kinds
+        if Done.PLANNED not in affected.values():
+            plan = {name: plan[name] for name in _COMMON_FIELDS if name in plan}
+            effects = [Effect.LOSES_UNSYNCED_DATA.value] if kind == Done.POWER else []
+            effects.append(Effect.STOPS_PROCESS.value)
+        # The planned variant, such as "torn-majority", no longer describes the fault.
+        value = {**plan, "kind": kind, "variant": "exact", "targets": [*affected], **record}
+        return Outcome(EventType.OK, kind, value, effects)
+
+
+def deviation_of(event: Event | None) -> Deviation | None:
+    """Returns the deviation that the completion of an injection records, if any."""
+    if event is None or not isinstance(event.value, dict):
+        return None
+    try:
+        return msgspec.convert(event.value[DEVIATION], Deviation)
+    except (KeyError, msgspec.ValidationError):
+        return None
+
+
+_EARLIER_ERRORS: Final = {
+    "did not sync anything that could be torn": Done.POWER,
+    "there is no file that could be damaged": Done.KILL,
+    "no server process is running": Done.NOTHING,
+    "has no child process": Done.NOTHING,
+    "has written nothing to its volumes": Done.NOTHING,
+}
+"""Releases that recorded no deviations left only these sentences to show what they did to a node."""
+_EARLIER_FIRST_STEPS: Final = {
+    "restart": Done.KILL, "replace": Done.KILL, "upgrade": Done.TERMINATE, "downgrade": Done.TERMINATE
+}  # fmt: skip
+
+
+def with_deviations(nemesis: Sequence[Event]) -> Iterator[Event]:
+    """Yields the events, rewriting the `no-effect` failures of earlier releases whose evidence shows what was done.
+
+    Such a failure also stood for the healing, so the events of that share its index and time."""
+    last_events = {event.fault: event for event in nemesis}
+    for event in nemesis:
+        if (deviation := _earlier_deviation(event)) is None:
+            yield event
+            continue
+        begun = replace(event, **deviation.outcome(event.value, event.effects)._asdict())
+        if begun.type is EventType.FAIL:
+            yield begun
+            continue
+        yield replace(begun, evidence=event.evidence["begin"], error=None)
+        if last_events[event.fault] is event:  # otherwise undoing it failed, and its healing has events
+            end = replace(begun, value={"action": "end", "targets": begun.value["targets"]}, error=None)
+            yield replace(end, type=EventType.INVOKE, evidence=None)
+            yield replace(end, type=EventType.OK, evidence=event.evidence.get("undo"))
+
+
+def _earlier_deviation(event: Event) -> Deviation | None:
+    match event.type, event.value, event.evidence:
+        case EventType.FAIL, {"targets": [*targets]}, {"begin": dict(by_node)} if DEVIATION not in event.value:
+            seen = {node: each for node, each in by_node.items() if node in targets and isinstance(each, dict)}
+        case _:
+            return None
+    errors = {node: str(each["trouble"]) for node, each in seen.items() if "trouble" in each}
+    done = dict.fromkeys(seen, _EARLIER_FIRST_STEPS.get(event.f, Done.PLANNED))
+    for node, error in errors.items():
+        done[node] = next((each for text, each in _EARLIER_ERRORS.items() if text in error), Done.UNKNOWN)
+    is_known = errors and Done.UNKNOWN not in done.values()
+    return Deviation(event.f, "; ".join(errors.values()), done) if is_known else None
