@@ -24,6 +24,8 @@ from raftstorm.checkers.fault_effects import Effect
 NO_EFFECT: Final = "no-effect"
 DEVIATION: Final = "deviation"
 """The field of a completion's value that holds its `Deviation`."""
+OBSTACLE: Final = "obstacle"
+"""The evidence key for why the final restart killed a node instead of cutting its power."""
 _COMMON_FIELDS: Final = ("action", "variant", "group", "semantics", "triggered_by")
 """The fields of a value that are not parameters of one kind of fault."""
 

@@ -79,6 +79,12 @@ class Moment(NamedTuple):
         return f"sometime between {self.earliest / 1e9:.1f} s and {self.latest / 1e9:.1f} s"
 
 
+def evidence_with(event: Event, key: str) -> dict[str, dict[str, Any]]:
+    """Returns an event's evidence by node, for the nodes whose evidence has this key."""
+    by_node = event.evidence if isinstance(event.evidence, dict) else {}
+    return {node: evidence for node, evidence in by_node.items() if isinstance(evidence, dict) and key in evidence}
+
+
 def _node_evidence(evidence: Any, node: str) -> Mapping[str, Any]:
     on_node = evidence.get(node) if isinstance(evidence, dict) else None
     return on_node if isinstance(on_node, dict) else {}

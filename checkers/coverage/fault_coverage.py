@@ -15,12 +15,12 @@ from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
+from raftstorm.checkers.cluster.fault_intervals import HEAL, evidence_with, injected_faults
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CHILD
 from raftstorm.checkers.fault_outcomes import NO_EFFECT as NO_EFFECT
-from raftstorm.checkers.fault_outcomes import Obstacle, deviation_of
+from raftstorm.checkers.fault_outcomes import OBSTACLE, Done, Obstacle, deviation_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Result, Verdict
 
@@ -79,6 +79,11 @@ def impossible_faults(nemesis: Sequence[Event]) -> list[Impossible]:
     found: set[Impossible] = set()
     for deviation in filter(None, map(deviation_of, nemesis)):
         found.update(Impossible(deviation.planned, *each) for each in deviation.obstacles.items())
+    for event in nemesis:
+        if event.f == FINAL_RESTART:
+            found.update(
+                Impossible(Done.POWER.value, node, Obstacle.NOTHING_WRITTEN) for node in evidence_with(event, OBSTACLE)
+            )
     for fault in injected_faults(nemesis):
         obstacles = [Obstacle.NO_CHILD] if fault.details.get(CHILD) else set(Obstacle) - {Obstacle.NO_CHILD}
         if fault.effective:
@@ -164,7 +169,7 @@ def coverage(nemesis: Sequence[Event], requested_kinds: Sequence[str]) -> list[d
         if event.fault is not None:
             _count(rows[event.f], event)
             if (deviation := deviation_of(event)) and deviation.planned in rows:
-                rows[deviation.planned]["reason"] = f"{NO_EFFECT}: {deviation.reason}"
+                rows[deviation.planned]["reason"] = event.error or deviation.reason
                 rows[event.f]["asked"] += event.f != deviation.planned
     # Some faults were confirmed at their injection, and only later turned out to have had no effect.
     for event in idle_faults(nemesis):

@@ -15,11 +15,18 @@ from collections import deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.fault_intervals import FORCED, HEAL, KILLED, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import (
+    FORCED,
+    HEAL,
+    KILLED,
+    FaultInterval,
+    evidence_with,
+    fault_intervals,
+)
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import (
@@ -40,6 +47,10 @@ ORDERLY_CODES: Final = (None, 0, 137, 143)
 NAME: Final = "server-exits"
 SILENT_FOR: Final = "silent_for_s"
 """The evidence key of a server that was killed, because it did not respond for this long after its disk's repair."""
+READ_ONLY_FOR: Final = "read_only_for_s"
+"""The same for a server that responded, but accepted no write."""
+UNHANDLED: Final = "unhandled"
+"""The evidence key of a service whose main process has no handler for its stop signal."""
 MAKES_SERVERS_QUIT: Final = frozenset({Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES, Effect.CHANGES_MEMBERSHIP})
 """A correct server may respond to these effects by exiting, or by refusing to start."""
 QUIT_DELAY_NS: Final = 10_000_000_000
@@ -166,14 +177,8 @@ class Downtime:
         return not self.was_healing_at_start(exited)  # a process that the healing started must stay up
 
 
-def _evidence_with(event: Event, key: str) -> dict[str, dict[str, Any]]:
-    """Returns an event's evidence by node, for the nodes whose evidence has this key."""
-    by_node = event.evidence if isinstance(event.evidence, dict) else {}
-    return {node: evidence for node, evidence in by_node.items() if isinstance(evidence, dict) and key in evidence}
-
-
 def _is_graceful_stop(event: Event) -> bool:
-    return bool(_evidence_with(event, FORCED))  # such a stop always records whether it had to be forced
+    return bool(evidence_with(event, FORCED))  # such a stop always records whether it had to be forced
 
 
 def downtimes(nemesis: Iterable[Event]) -> list[Downtime]:
@@ -315,13 +320,24 @@ def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:
     """Returns warnings about servers that had to be killed because they did not exit: the last one for each cause."""
     warnings = {}
     for event in nemesis:
-        for node, evidence in _evidence_with(event, SILENT_FOR).items():
+        for node, evidence in evidence_with(event, SILENT_FOR).items():
             warnings[SILENT_FOR] = (
                 f"{node} neither exited at a disk error nor responded within {evidence[SILENT_FOR]} s of the repair, "
                 "so it was killed."
             )
-        for node, evidence in _evidence_with(event, FORCED).items():
-            if evidence[FORCED]:
+        for node, evidence in evidence_with(event, READ_ONLY_FOR).items():
+            warnings[READ_ONLY_FOR] = (
+                f"{node} kept running after a disk error, but writes still failed {evidence[READ_ONLY_FOR]} s after "
+                "the repair, so it was restarted."
+            )
+        for node, evidence in evidence_with(event, FORCED).items():
+            if evidence[FORCED] and evidence.get(UNHANDLED):
+                warnings[UNHANDLED] = (
+                    f"{node} was killed, because its main process does not handle its stop signal. If `docker stop` "
+                    "works, it may do so only as PID 1, which it is not here. Start it from a script with your own "
+                    "commands for STOP and START: trap 'STOP' TERM; START & wait"
+                )
+            elif evidence[FORCED]:
                 warnings[FORCED] = (
                     f"{node} was killed, because it was still running {evidence.get('waited_s')} s after its stop "
                     "signal. Check that the signal reaches the server, or raise the grace period."

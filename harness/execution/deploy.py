@@ -13,7 +13,7 @@ from collections.abc import AsyncIterator, Callable, Collection, Sequence
 from contextlib import AbstractContextManager, AsyncExitStack, asynccontextmanager, closing
 from dataclasses import dataclass, replace
 from threading import Event
-from typing import Any
+from typing import Any, Final
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
@@ -25,16 +25,25 @@ from raftstorm.harness.execution.log_collection import collect_logs
 from raftstorm.harness.plugins.backend import Cluster, ClusterSpec
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import HasStartHooks, ListsPrerequisites, RunsClientProgram, System, UsesAllNodes
+from raftstorm.harness.plugins.system import (
+    HasStartHooks,
+    ListsPrerequisites,
+    RunsClientProgram,
+    System,
+    UsesAllNodes,
+    traits,
+)
 from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.plan import Plan, optional_capabilities
 from raftstorm.harness.run.config.plugin_selection import ALL, resolve_faults
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
-from raftstorm.harness.shell.server import node_pid, run_after_start
+from raftstorm.harness.shell.server import node_pid, read_exits, run_after_start
 from raftstorm.results.storage.store import RunFolder
 
 Phase = Callable[[str], AbstractContextManager[None]]
+
+EXIT_POLL_S: Final = 0.5
 
 
 @dataclass
@@ -96,14 +105,24 @@ class FirstStart:
             await run_after_start(self._system, node, pid)
 
     async def finish(self, nodes: Sequence[Node]) -> None:
-        """Runs the hooks for the nodes that the backend has not reported. Raises PluginError."""
+        """Runs the hooks for the nodes that the backend has not reported. Raises PluginError or StartFailed."""
         try:
             async with asyncio.TaskGroup() as tasks:
-                for node in nodes:
-                    if node.name not in self._started_nodes:
-                        tasks.create_task(self.on_start(node, nodes))
+                unreported = [node for node in nodes if node.name not in self._started_nodes]
+                hooks = [tasks.create_task(self.on_start(node, nodes)) for node in unreported]
+                while hooks and (await asyncio.wait(hooks, timeout=EXIT_POLL_S))[1]:
+                    for node in unreported:
+                        await self._raise_if_crashed(node)
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
+
+    async def _raise_if_crashed(self, node: Node) -> None:
+        """A hook would otherwise retry until its timeout, and take the blame."""
+        if await node_pid(self._system, node) is not None:
+            return
+        exits = await read_exits(node, lambda: 0)
+        if exits and exits[-1].code not in traits(self._system).expected_exit_codes:
+            raise StartFailed(f"A server crashed during start-up, {exits[-1].describe()}")
 
 
 @asynccontextmanager

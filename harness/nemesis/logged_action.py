@@ -49,7 +49,8 @@ class LoggedAction:
         """Records what was done instead of the plan, and returns that."""
         outcome = deviation.outcome(self._value, self._effects)
         self._f, self._value, self._effects = outcome.f, outcome.value, outcome.effects
-        error = None if outcome.type is EventType.OK else f"{NO_EFFECT}: {deviation.reason}"
+        code = NO_EFFECT if outcome.type is EventType.FAIL else "unverified"
+        error = None if outcome.type is EventType.OK else f"{code}: {deviation.reason}"
         self._record(outcome.type, error=error, evidence=evidence)
         return outcome
 

@@ -67,7 +67,8 @@ def script_from_history(
         # A fault that was still being applied when the main phase ended is part of the run too.
         applied_ns = event.time if event.time < ends_ns else earliest_ns
         waits_for_trigger = not DELAYED_DETAILS.isdisjoint(exact)
-        at_ns = earliest_ns if start_at_request or waits_for_trigger else applied_ns
+        may_have_waited_in_vain = DEVIATION in event.value and event.type is EventType.OK  # as for a write to tear
+        at_ns = earliest_ns if (start_at_request and not may_have_waited_in_vain) or waits_for_trigger else applied_ns
         healed_ns = min(end_requests.get(event.fault, ends_ns), ends_ns)
         until_ns = max(healed_ns, applied_ns + 1)  # a fault must end after it begins
         at_s, until_s = (at_ns - begins_ns) / NS, (until_ns - begins_ns) / NS

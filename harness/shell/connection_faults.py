@@ -1,7 +1,8 @@
 """Resets the TCP connections between containers, or lets them die silently.
 
-A reset destroys the socket at the end that accepted the connection, so the other end receives a real RST. A silent
-drop discards the packets of the existing connections at both ends, for the rest of the run.
+A reset destroys the socket at the end that accepted the connection, so the other end receives a real RST. If the
+kernel cannot destroy sockets, each end's firewall sends a RST instead, which is slower and needs a working link. A
+silent drop discards the packets of the existing connections at both ends, for the rest of the run.
 """
 
 from __future__ import annotations
@@ -9,13 +10,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Collection, Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.on_nodes import syn_sender
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence, Link
-from raftstorm.harness.shell.execution import FaultError, by_name, evidence, run
-from raftstorm.harness.shell.firewall import INPUT_CHAIN, packet_counts
+from raftstorm.harness.shell.execution import FaultError, by_name, evidence, python_command, run
+from raftstorm.harness.shell.firewall import INPUT_CHAIN, BuiltInChain, packet_counts
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.sockets import read_sockets
 from raftstorm.harness.world import Task, World
@@ -26,12 +30,45 @@ CONNECTION_TIMEOUT_S: Final = 2.0
 POLL_INTERVAL_S: Final = 0.05
 SILENT_CHAIN: Final = "raftstorm.silent-{fault}"
 """The iptables chain of a silent drop. Healing removes chains by a prefix that this name lacks, so the drop stays."""
+_OUTPUT_CHAIN: Final = BuiltInChain("filter", "OUTPUT")
+_SYN_SENDER: Final = Path(syn_sender.__file__).read_text("utf-8")
 
 
 class Connection(NamedTuple):
     link: Link
     source_port: int
     target_port: int
+
+
+class _End(NamedTuple):
+    """A connection as one of its two nodes sees it."""
+
+    port: int
+    peer_host: str
+    peer_port: int
+
+    @property
+    def incoming(self) -> str:
+        return f"-s {self.peer_host} -p tcp --sport {self.peer_port} --dport {self.port}"
+
+    @property
+    def outgoing(self) -> str:
+        return f"-d {self.peer_host} -p tcp --sport {self.port} --dport {self.peer_port}"
+
+
+def _silence_command(fault: str, ends: Sequence[_End], mark: int) -> str:
+    """A SYN marks a new connection that reuses the ports, and so exempts it, if the kernel has connection marks."""
+    chain = SILENT_CHAIN.format(fault=fault)
+    drops = [f"{end.incoming} -j DROP" for end in ends]
+    marks = [f"{match} --syn -j CONNMARK --set-mark {mark}" for end in ends for match in (end.incoming, end.outgoing)]
+    with_marks = INPUT_CHAIN.restore_command(chain, [*marks, f"-m connmark --mark {mark} -j RETURN", *drops])
+    create = f"{{ {with_marks} || {INPUT_CHAIN.restore_command(chain, drops)}; }}"
+    return f"{create} && {_OUTPUT_CHAIN.jump(chain)} && {INPUT_CHAIN.jump(chain)}"
+
+
+def _no_connection(links: Collection[Link]) -> Evidence:
+    obstacles = {link.label: Obstacle.NO_CONNECTION for link in sorted(links)}
+    return Evidence(effective=False, reason="there was no connection on these links", done={}, obstacles=obstacles)
 
 
 class ShellResets:
@@ -43,42 +80,51 @@ class ShellResets:
         self._resets: dict[str, Counter[str]] = {}
         self._silenced: dict[str, list[str]] = {}
         """The nodes that have the rules of each silent drop."""
+        self._incomplete: set[str] = set()
+        """The silent drops that did not reach all of those nodes."""
 
     async def begin(self, fault: str, links: Collection[Link], every_s: float) -> Evidence:
         resets = self._resets[fault] = Counter({link.label: 0 for link in sorted(links)})
+        if not (connections := await self._wait_for_connections(links)):
+            return _no_connection(links)
         try:
-            resets.update(await self._reset(await self._wait_for_connections(links)))
+            resets.update(await self._reset(fault, connections))
         except FaultError as error:
             return evidence({}, [str(error)])
         if not resets.total():
-            return evidence({}, ["no connection was reset: it had just ended, or the kernel lacks INET_DIAG_DESTROY"])
-        self._repetitions[fault] = self._world.spawn(self._repeat(links, every_s, resets), name=f"reset-{fault}")
+            return evidence({}, ["no connection was reset: it had just ended, or its link is down"])
+        self._repetitions[fault] = self._world.spawn(self._repeat(fault, links, every_s), name=f"reset-{fault}")
         return evidence({"resets": dict(resets)}, [])
 
     async def silence(self, fault: str, links: Collection[Link]) -> Evidence:
-        rules: dict[str, list[str]] = {}
-        chain = SILENT_CHAIN.format(fault=fault)
+        if not (connections := await self._wait_for_connections(links)):
+            return _no_connection(links)
+        ends = self._ends(connections)
+        self._silenced[fault] = [*ends]
+        self._incomplete.add(fault)
         try:
-            connections = await self._wait_for_connections(links)
-            for (source, target), source_port, target_port in connections:
-                rules.setdefault(target, []).append(self._drop_rule(source, source_port, target_port))
-                rules.setdefault(source, []).append(self._drop_rule(target, target_port, source_port))
-            for name in rules:
-                create_chain = INPUT_CHAIN.restore_command(chain, rules[name])
-                await run(self._nodes[name], f"{create_chain} && {INPUT_CHAIN.jump(chain)}")
+            for name in ends:
+                await run(self._nodes[name], _silence_command(fault, ends[name], mark=len(self._silenced)))
         except FaultError as error:
             return evidence({}, [str(error)])
-        self._silenced[fault] = [*rules]
+        self._incomplete.remove(fault)
         return evidence({"silenced": dict(Counter(each.link.label for each in connections))}, [])
 
     async def end(self, fault: str) -> Evidence:
-        """Stops the resets of `begin`. For a fault of `silence`, it only counts the dropped packets."""
+        """Stops the resets of `begin`. A silent drop is removed if it is incomplete, and otherwise only counted."""
         if (repetition := self._repetitions.pop(fault, None)) is not None:
             repetition.cancel()
         if fault not in self._silenced:
             return evidence({"resets": dict(self._resets.get(fault, {}))}, [])
-        listing = f"{INPUT_CHAIN.iptables} -nvxL {SILENT_CHAIN.format(fault=fault)}"
+        chain = SILENT_CHAIN.format(fault=fault)
+        listing = f"{INPUT_CHAIN.iptables} -nvxL {chain}"
         try:
+            if fault in self._incomplete:
+                for name in self._silenced[fault]:
+                    await run(
+                        self._nodes[name], f"{_OUTPUT_CHAIN.removal(chain)}; {INPUT_CHAIN.removal(chain)}; ! {listing}"
+                    )
+                return evidence({}, [])
             dropped = {
                 name: sum(packet_counts(await run(self._nodes[name], listing))) for name in self._silenced[fault]
             }
@@ -89,20 +135,22 @@ class ShellResets:
     async def verify_healed(self) -> Evidence:
         return evidence({}, [f"connections are still reset because of {fault}" for fault in self._repetitions])
 
-    def _drop_rule(self, sender: str, from_port: int, to_port: int) -> str:
-        return f"-s {self._addresses[sender]} -p tcp --sport {from_port} --dport {to_port} -j DROP"
+    def _ends(self, connections: Sequence[Connection]) -> dict[str, list[_End]]:
+        ends: dict[str, list[_End]] = {}
+        for (source, target), source_port, target_port in connections:
+            ends.setdefault(target, []).append(_End(target_port, self._addresses[source], source_port))
+            ends.setdefault(source, []).append(_End(source_port, self._addresses[target], target_port))
+        return ends
 
-    async def _repeat(self, links: Collection[Link], every_s: float, resets: Counter[str]) -> None:
+    async def _repeat(self, fault: str, links: Collection[Link], every_s: float) -> None:
         while True:
             await self._world.sleep(every_s)
             with suppress(FaultError, ControlError):  # the count at the end shows what was done
-                resets.update(await self._reset(await self._connections(links)))
+                self._resets[fault].update(await self._reset(fault, await self._connections(links)))
 
     async def _wait_for_connections(self, links: Collection[Link]) -> list[Connection]:
         deadline_ns = self._world.now() + CONNECTION_TIMEOUT_S * 1e9
-        while not (connections := await self._connections(links)):
-            if self._world.now() > deadline_ns:
-                raise FaultError("there was no connection on these links")
+        while not (connections := await self._connections(links)) and self._world.now() <= deadline_ns:
             await self._world.sleep(POLL_INTERVAL_S)
         return connections
 
@@ -116,7 +164,7 @@ class ShellResets:
             if peer_host == self._addresses[link.source]
         ]
 
-    async def _reset(self, connections: Sequence[Connection]) -> Counter[str]:
+    async def _reset(self, fault: str, connections: Sequence[Connection]) -> Counter[str]:
         """Resets connections, and returns their number by link. `ss -K` prints one line per destroyed socket."""
         filters: dict[Link, list[str]] = {}
         for link, source_port, target_port in connections:
@@ -125,7 +173,25 @@ class ShellResets:
             link.label: run(self._nodes[link.target], self._destroy_command(link, filters[link])) for link in filters
         }
         destroyed = await gather(self._world, commands, name="reset")
-        return Counter({label: len(listing.splitlines()) for label, listing in destroyed.items()})
+        if any(destroyed.values()):
+            return Counter({label: len(listing.splitlines()) for label, listing in destroyed.items()})
+        # Without CONFIG_INET_DIAG_DESTROY, `ss -K` succeeds and does nothing.
+        survivors = [each for each in await self._connections(filters) if each in connections]
+        rejections = {name: self._reject(fault, name, ends) for name, ends in self._ends(survivors).items()}
+        await gather(self._world, rejections, name="reject")
+        remaining = await self._connections(filters)
+        return Counter(each.link.label for each in survivors if each not in remaining)
+
+    async def _reject(self, fault: str, name: str, ends: Sequence[_End]) -> None:
+        """Resets the peers' ends. It takes a single command, so that no rule stays if this is cancelled."""
+        node, chain = self._nodes[name], f"raftstorm.reset-{fault}"
+        rules = [f"{end.incoming} --tcp-flags SYN,RST NONE -j REJECT --reject-with tcp-reset" for end in ends]
+        send = python_command(node, _SYN_SENDER, self._addresses[name], *(",".join(map(str, end)) for end in ends))
+        reject = f"{INPUT_CHAIN.restore_command(chain, rules)} && {INPUT_CHAIN.jump(chain)} && {send}"
+        try:
+            await run(node, f"{reject}; code=$?; {INPUT_CHAIN.removal(chain)}; exit $code")
+        except FaultError as error:
+            raise FaultError(f"the kernel lacks CONFIG_INET_DIAG_DESTROY, and the firewall failed: {error}") from error
 
     def _destroy_command(self, link: Link, filters: Sequence[str]) -> str:
         return f"ss -HKtn state established 'dst {self._addresses[link.source]} and ( {' or '.join(filters)} )'"

@@ -9,7 +9,7 @@ from __future__ import annotations
 import math
 import shlex
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Collection, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from copy import copy
 from fnmatch import fnmatchcase
@@ -20,7 +20,7 @@ import msgspec
 
 from raftstorm.checkers.crash_points import LINUX, POSIX, SEMANTICS, crash_point_of, lost_names, read_crash_point
 from raftstorm.checkers.fault_outcomes import Done, Obstacle
-from raftstorm.checkers.servers.server_exits import SILENT_FOR
+from raftstorm.checkers.servers.server_exits import READ_ONLY_FOR, SILENT_FOR
 from raftstorm.harness.errors import ControlError, HelperFailed, ServerEnded, StartFailed
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.capabilities import Corruption, DiskFailure, Evidence, FileKind, Torn
@@ -393,6 +393,8 @@ class ShellDisks(CorruptibleDisks):
         super().__init__(world, nodes, system, in_use)
         self._failed: set[str] = set()
         """The nodes whose disks have returned errors since their last repair."""
+        self.accepts_writes: Callable[[str, float], Awaitable[bool]] | None = None
+        """Returns whether a write that needs this node succeeds within this many seconds."""
 
     async def slow(self, names: Collection[str], sync_s: float) -> Evidence:
         return await self._each(names, lambda node: self._slow(node, sync_s), "slow")
@@ -455,9 +457,15 @@ class ShellDisks(CorruptibleDisks):
         if node.name not in self._failed:
             return {}
         self._failed.remove(node.name)
-        if await self._responds_within(node, RESUME_WAIT_S) or await node_pid(self._system, node) is None:
+        if not await self._responds_within(node, RESUME_WAIT_S):
+            symptom = SILENT_FOR
+        elif self.accepts_writes is not None and not await self.accepts_writes(node.name, RESUME_WAIT_S):
+            symptom = READ_ONLY_FOR
+        else:
             return {}
-        return {**await self._kill(node), SILENT_FOR: RESUME_WAIT_S}
+        if await node_pid(self._system, node) is None:
+            return {}
+        return {**await self._kill(node), symptom: RESUME_WAIT_S}
 
     async def _verify(self, node: Node) -> Details:
         status, probe = await request_disk(node, STATUS, PROBE)

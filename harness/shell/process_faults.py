@@ -11,6 +11,7 @@ from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.fault_outcomes import Done, Obstacle
+from raftstorm.checkers.servers.server_exits import UNHANDLED
 from raftstorm.harness.errors import ServerEnded
 from raftstorm.harness.on_nodes import child_killer
 from raftstorm.harness.plugins.node import Node
@@ -89,7 +90,8 @@ class ShellProcesses(NodeCapability):
         waited_s = round((self._world.now() - sent_ns) / 1e9, 3)
         if not has_exited:
             await _kill_process(node, pid)
-        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: not has_exited, **timing}
+        unhandled = {UNHANDLED: True} if is_ignored else {}
+        return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: not has_exited, **unhandled, **timing}
 
     def _stop_settings(self, node: Node) -> tuple[str, float]:
         """Returns the signal and the grace period. A container's own settings override the system's."""

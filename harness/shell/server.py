@@ -159,12 +159,22 @@ async def log_tail(node: Node) -> str:
 async def run_beside_server(node: Node, command: str | Sequence[str], *, timeout_s: float) -> CommandResult:
     """Runs a shell command or an argument list in the server's own container, or else in the node's code directory.
 
-    Raises CannotRun if it times out or the container is not running."""
+    PID is the server's pid. Raises CannotRun if it times out or the container is not running."""
     argv = ["sh", "-c", command] if isinstance(command, str) else [str(word) for word in command]
     if node.server is not None:
         return await node.server.execute(argv, timeout_s=timeout_s)
     line = f'cd {shlex.quote(node.layout.code)} && PATH="$PWD/{PROGRAMS}:$PATH" {shlex.join(argv)}'
-    return await node.control.run(line, timeout_s=timeout_s)
+    return await node.control.run(
+        with_own_output(f'export PID="$( {_pid_command(node)} )"; {line}'), timeout_s=timeout_s
+    )
+
+
+def with_own_output(command: str) -> str:
+    """Wraps a user's command, so that a process which it leaves behind cannot write into the result of another."""
+    redirected = f'({command}) > "$output/1" 2> "$output/2"; code=$?'
+    return (
+        f'output=$(mktemp -d) || exit; {redirected}; cat "$output/1"; cat "$output/2" >&2; rm -r "$output"; exit $code'
+    )
 
 
 async def run_checked(node: Node, action: str, command: str, data: bytes = b"") -> str:

@@ -17,7 +17,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Indefinite, System
 from raftstorm.harness.shell.execution import Details, FaultError, by_name, evidence, on_each, reason
-from raftstorm.harness.shell.server import node_pid
+from raftstorm.harness.shell.server import node_pid, with_own_output
 from raftstorm.harness.world import World
 
 MAX_OUTPUT_CHARS: Final = 1000
@@ -81,7 +81,7 @@ class ShellCommands:
 
     async def _run(self, node: Node, *, command: str, expected_code: int, timeout_s: float) -> Details:
         line = shlex.join(["env", *_environment(node, await node_pid(self._system, node)), "sh", "-c", command])
-        result = await node.control.run(line, timeout_s=timeout_s)
+        result = await node.control.run(with_own_output(line), timeout_s=timeout_s)
         if result.exit_code != expected_code:
             raise FaultError(
                 f"{node.name}: `{command}`: {reason(result) if result.exit_code else 'the fault is still active'}"

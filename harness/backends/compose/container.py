@@ -191,11 +191,11 @@ class ServiceContainer:
             raise CannotRun(f"Docker could not run the health check of service {self.service.name}: {result.stdout}")
         return result.exit_code == 0
 
-    async def execute(self, argv: Sequence[str], *, timeout_s: float) -> CommandResult:
+    async def execute(self, argv: Sequence[str], *, timeout_s: float, server_pid: str = "") -> CommandResult:
         """Runs a program in the container. One that times out is abandoned, since the engine cannot kill it."""
         action = "run a command in"
         # A program that uses the assertion SDK would otherwise truncate the file of the server's assertions.
-        environment = {assertion_files.VARIABLE: "/dev/null"}
+        environment = {assertion_files.VARIABLE: "/dev/null"} | ({"PID": server_pid} if server_pid else {})
         create = partial(self._api.exec_create, self.name, list(argv), environment=environment)
         process = (await self.call(action, create))["Id"]
         stream = await self.call(action, lambda: self._api.exec_start(process, stream=True, demux=True))

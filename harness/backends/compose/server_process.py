@@ -91,6 +91,7 @@ class ContainerServer:
         """The exits so far, timed by the monotonic clock. The engine remembers only the last."""
         self._started_ns: tuple[int, int] | None = None
         """The times between which the container last started, until its exit is recorded."""
+        self._pid = ""
         self._recording = asyncio.Lock()
         self._mirroring = asyncio.Lock()
 
@@ -108,6 +109,7 @@ class ContainerServer:
         if not recorded:
             await self._wait_exited()
             raise ServerEnded(node.name, await self.log_tail())
+        self._pid = recorded[0]
         if self._skewed:
             command = container_spec(self._container.service, self._container.image, ()).argv
             await replace_placeholder(node, int(recorded[0]), command)
@@ -144,7 +146,7 @@ class ContainerServer:
         return next((name for name, image in self._images.values() if image["Id"] == actual), str(actual))
 
     async def execute(self, argv: Sequence[str], *, timeout_s: float) -> CommandResult:
-        return await self._container.execute(argv, timeout_s=timeout_s)
+        return await self._container.execute(argv, timeout_s=timeout_s, server_pid=self._pid)
 
     async def log_tail(self) -> str:
         return await self._container.log_tail()

@@ -66,17 +66,28 @@ class Startup:
                 raise BadInput(f"Another service waits until {name} is healthy, but {name} has no health check.")
         try:
             async with self._tasks:
-                for name in self._containers:
-                    self._tasks.create_task(self._bring_up(name))
+                starts = [self._tasks.create_task(self._bring_up(name)) for name in self._containers]
+                while (await asyncio.wait([*starts, *self._hooks], timeout=_MAX_POLL_INTERVAL_S))[
+                    1
+                ] or self._awaits_hook:
+                    await self._raise_if_exited()
         except ExceptionGroup as errors:
             raise errors.exceptions[0] from None
-        for name, container in self._containers.items():
-            if code := await container.exit_code():
-                raise await self._error(name, f"exited with code {code}")
+        await self._raise_if_exited()
         began = time.monotonic()
         for name, timeout_s in self._job_timeouts_s.items():
             await self._wait_job(name, began, timeout_s)
         self.done = True
+
+    @property
+    def _awaits_hook(self) -> bool:
+        return not all(hook.done() for hook in self._hooks)
+
+    async def _raise_if_exited(self) -> None:
+        """Reports a service that failed after it seemed ready, and for which a hook or a service might wait in vain."""
+        for name, container in self._containers.items():
+            if self._ready[name].is_set() and (code := await container.exit_code()):
+                raise await self._error(name, f"exited with code {code}")
 
     async def wait_started(self) -> None:
         for name in self._nodes:
@@ -139,8 +150,7 @@ class Startup:
                 if problem is None:
                     return
                 # While an `on_start` hook is still retrying, wait longer: its own timeout gives a better error message.
-                awaits_hook = not all(hook.done() for hook in self._hooks)
-                if elapsed_s > (2 * timeout_s if awaits_hook else timeout_s):
+                if elapsed_s > (2 * timeout_s if self._awaits_hook else timeout_s):
                     raise await self._error(name, f"is not ready after {timeout_s:g} s: {problem}", "ready")
             elif code == 0 and may_be_job:
                 return

@@ -1,7 +1,8 @@
 """A shell that stays open on an SSH channel, and runs one command after another.
 
 A new channel needs several round trips, and sshd starts a process for it. That is most of a short command's cost.
-A command must not leave a process behind that still has its stdout or stderr, which the next command uses too.
+Output between two commands is discarded. A background process could still write during a later command, so users'
+commands get files of their own (`with_own_output` in shell/server.py).
 """
 
 from __future__ import annotations
@@ -30,19 +31,19 @@ class ReusableShell:
         if not self._is_started:
             self._is_started = True
             self.channel.exec_command("exec sh")
-        marker = token_hex(16)  # it ends both streams, and on stderr it follows an exit code of three digits
-        script = f"(eval {shlex.quote(command)}) < /dev/null; printf %03d{marker} $? >&2; printf {marker}\n"
-        self.channel.sendall(script.encode())
-        stdout = _read_until(self.channel.recv, marker.encode())
-        stderr = _read_until(self.channel.recv_stderr, marker.encode())
+        start, end = token_hex(16), token_hex(16)  # on stderr, `end` follows an exit code of three digits
+        script = f"(eval {shlex.quote(command)}) < /dev/null; printf %03d{end} $? >&2; printf {end}"
+        self.channel.sendall(f"printf {start}; printf {start} >&2; {script}\n".encode())
+        stdout = _read_between(self.channel.recv, start.encode(), end.encode())
+        stderr = _read_between(self.channel.recv_stderr, start.encode(), end.encode())
         return int(stderr[-3:]), stdout, stderr[:-3]
 
 
-def _read_until(receive: Callable[[int], bytes], marker: bytes) -> bytes:
+def _read_between(receive: Callable[[int], bytes], start: bytes, end: bytes) -> bytes:
     received = bytearray()
-    while not received.endswith(marker):
+    while received.find(end, -_CHUNK_BYTES - len(end)) < 0:
         chunk = receive(_CHUNK_BYTES)
         if not chunk:
             raise paramiko.SSHException("it broke before the command ended")
         received += chunk
-    return bytes(received.removesuffix(marker))
+    return bytes(received.partition(start)[2].rpartition(end)[0])

@@ -10,6 +10,7 @@ from typing import Final
 
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.fault_outcomes import OBSTACLE
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.plugins.fault import FaultKind, declared_by
@@ -77,11 +78,16 @@ async def restart_all(
         sink, FINAL_RESTART, {"targets": list(names), "power_loss": power is not None}, effects=effects
     )
     crashed = await crash(names)
+    problem = crashed.reason
+    if crashed.obstacles and processes is not None:  # with nothing on its disk, a node only loses its process
+        killed = await processes.kill(crashed.obstacles)
+        crashed.details |= {name: {**killed.details[name], OBSTACLE: why} for name, why in crashed.obstacles.items()}
+        problem = "; ".join(each["trouble"] for each in crashed.details.values() if "trouble" in each)
     started = await start(names)
     evidence = dict(started.details)
     if power is not None and not simulated:  # a cause needs the lost files, but stored simulations must not change
         evidence |= {name: {**mapping(crashed.details.get(name)), **mapping(evidence.get(name))} for name in names}
-    if problem := crashed.reason or started.reason:
+    if problem := problem or started.reason:
         entry.fail(problem, evidence)
         raise RestartFailed(f"The final restart of all nodes failed: {problem}.")
     entry.ok(evidence)

@@ -37,6 +37,7 @@ def _describe_failure(event: Event, value: Mapping[str, Any]) -> str:
         "no-effect": f"{name} had no effect: {why}",
         "not-lifted": f"{name} is still active: {why}",
         "not-healed": f"healing is incomplete: {why}",
+        "unverified": f"{name} could not be verified, and is undone: {why}",
         "control": f"{name} could not be verified: {why}",
     }
     return messages.get(kind, f"{name}: {event.error}")

@@ -23,7 +23,7 @@ from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.plugins.fault import Injection
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.shell.connection_faults import SILENT_CHAIN
+from raftstorm.harness.shell.connection_faults import SILENT_CHAIN, ShellResets
 from raftstorm.harness.shell.firewall import INPUT_CHAIN
 from tests.end_to_end.conformance.checks import off_by_s
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, verified
@@ -81,7 +81,7 @@ open("/tmp/listening", "w").close()
 server.serve_forever()
 """
 ECHO_CLIENT = """
-import os, socket, sys, time
+import os, socket, struct, sys, time
 def echo(connection):
     try:
         connection.sendall(b"hello\\n")
@@ -91,7 +91,13 @@ def echo(connection):
 old = socket.create_connection((sys.argv[1], 7777), 1)
 while not os.path.exists("/tmp/go"):
     time.sleep(0.02)
-print(echo(old), echo(socket.create_connection((sys.argv[1], 7777), 10)))
+seen, same_port = echo(old), old.getsockname()
+old.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
+old.close()
+try:
+    print(seen, echo(socket.create_connection((sys.argv[1], 7777), 8, same_port)))
+except OSError as error:
+    print(seen, repr(error))
 """
 
 
@@ -104,22 +110,28 @@ async def connections(site: Site) -> None:
     server = await site.shell("n2", f"python3 -c {shlex.quote(ECHO_SERVER)} > /dev/null 2>&1 < /dev/null & echo $!")
     await site.shell("n2", "until [ -e /tmp/listening ]; do sleep 0.02; done")
     client = f"python3 -c {shlex.quote(ECHO_CLIENT)} {address} > /tmp/seen 2>&1 < /dev/null &"
+    without_socket_destroy = {"links": [["n1", "n2"]], "every_s": 60}
     cases = [
         ({"links": [["n3", "n2"]], "every_s": 60}, "works works"),
         ({"links": [["n1", "n2"]], "every_s": 60}, "ConnectionResetError works"),
+        (without_socket_destroy, "ConnectionResetError works"),
         ({"links": [["n1", "n2"]], "silent": True}, "TimeoutError works"),
     ]
     for number, (details, expected) in enumerate(cases):
         await site.shell("n1", f"rm -f /tmp/go /tmp/seen; {client}")
         await site.shell("n1", "until ss -Htn state established 'dport = 7777' | grep -q .; do sleep 0.02; done")
         injection = RESET.from_schedule(details, site.view)
-        verified(await injection.begin(f"r{number}", site.capabilities))
+        with pytest.MonkeyPatch.context() as patch:
+            if details is without_socket_destroy:
+                patch.setattr(ShellResets, "_destroy_command", lambda *_: "true")
+            verified(await injection.begin(f"r{number}", site.capabilities))
         verified(await injection.end(f"r{number}", site.capabilities))
         seen = await site.shell("n1", "touch /tmp/go; until [ -s /tmp/seen ]; do sleep 0.02; done; cat /tmp/seen")
         assert seen.strip() == expected
     await site.shell("n2", f"kill {server.strip()}")
     for node in ("n1", "n2"):  # the other tests share the cluster, whose own connections have died too
-        await site.shell(node, INPUT_CHAIN.removal(SILENT_CHAIN.format(fault="r2")))
+        await site.shell(node, INPUT_CHAIN.removal(SILENT_CHAIN.format(fault="r3")))
+        assert "REJECT" not in await site.shell(node, INPUT_CHAIN.listing)
     await site.verify()
 
 

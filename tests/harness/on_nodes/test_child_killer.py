@@ -25,7 +25,7 @@ def test_the_largest_process_without_children_dies_and_the_others_live_on():
     with subprocess.Popen(["sh", "-c", script, sys.executable], stdout=subprocess.PIPE, start_new_session=True) as tree:
         try:
             large = int(tree.stdout.readline())
-            assert "no child process" in kill_child(large).stderr
+            assert json.loads(kill_child(large).stdout) == {}
             assert json.loads(kill_child(tree.pid).stdout)["pid"] == large
             assert large not in child_killer.running_processes()
             assert tree.poll() is None
