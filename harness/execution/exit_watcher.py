@@ -174,7 +174,8 @@ class _Faults:
         for fault in fault_intervals(self.events, FaultInterval):
             # A silent drop never ends for the process that had the connection.
             is_silenced = fault.details.get(SILENT) and fault.effective and node.name in fault.names("targets")
-            if fault.overlaps(min(since_ns, exited.started) if is_silenced else since_ns, exited.time):
+            had_connection = exited.started <= fault.onset().latest <= exited.time
+            if fault.overlaps(since_ns, exited.time) or (is_silenced and had_connection):
                 faulty_nodes.update(fault.names("targets"))
                 for link in (*fault.names("cut"), *fault.names("links")):
                     faulty_nodes.update(link.split("->"))

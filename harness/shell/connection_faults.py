@@ -124,7 +124,8 @@ class ShellResets:
                     await run(
                         self._nodes[name], f"{_OUTPUT_CHAIN.removal(chain)}; {INPUT_CHAIN.removal(chain)}; ! {listing}"
                     )
-                return evidence({}, [])
+                self._incomplete.remove(fault)
+                self._silenced[fault] = []
             dropped = {
                 name: sum(packet_counts(await run(self._nodes[name], listing))) for name in self._silenced[fault]
             }
@@ -133,7 +134,8 @@ class ShellResets:
         return evidence({"dropped_packets": dropped}, [])
 
     async def verify_healed(self) -> Evidence:
-        return evidence({}, [f"connections are still reset because of {fault}" for fault in self._repetitions])
+        resets = [f"connections are still reset because of {fault}" for fault in self._repetitions]
+        return evidence({}, resets + [f"packets are still dropped because of {fault}" for fault in self._incomplete])
 
     def _ends(self, connections: Sequence[Connection]) -> dict[str, list[_End]]:
         ends: dict[str, list[_End]] = {}

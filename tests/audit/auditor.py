@@ -26,6 +26,7 @@ DELAY = re.compile(rf"{NUMBER} (?:before|after|earlier|later)\b")
 LENGTH = re.compile(rf"\b(?:after|for) {NUMBER}")
 QUOTATION = re.compile(r'on logging ".*"|(?:logg(?:ed|ing)|exited): .*|\(\D.*?: .*\)')
 POLL_NS = 2 * S
+MAX_REPORTED_CRASHES = 10
 MAX_TRACEBACK_LINES = 400
 
 
@@ -33,7 +34,7 @@ def audit(directory, verdict=None):
     """Returns a description of each false statement in a run's verdict."""
     run = Records(directory)
     verdict = verdict or json.loads((run.directory / "verdict.json").read_text())
-    problems = [*check_summary(verdict, run)]
+    problems = [*check_summary(verdict, run), *check_stops(verdict, run)]
     for anomaly in verdict.get("anomalies", ()):
         problems += [f"{anomaly['text']!r}: {problem}" for problem in check_anomaly(anomaly, run)]
     checker_texts = {" ".join(anomaly["text"].split())[:100] for anomaly in verdict.get("anomalies", ())}
@@ -191,7 +192,7 @@ def check_fault(claim, run):
     nodes = [claim["node"]] if "node" in claim else [node for node in fault.nodes if node in words]
     if not {*nodes, *claim.get("others", ())} <= fault.nodes:
         yield f"it hit {sorted(fault.nodes)}"
-    declared = fault.events[0].get("effects")
+    declared = fault.result.get("effects")
     for pattern, effect in EFFECTS.items():
         if re.search(pattern, words) and declared is not None and effect not in declared:
             yield f"its effects are {declared}"
@@ -384,6 +385,19 @@ def check_served_nothing(text, run):
         begin, end = (float(since) + 0.1) * S, (float(since) + int(length) - 1) * S
         if any(begin < each.sent and each.done < end for each in run.served(node)):
             yield f"{node} served a request in that time"
+
+
+def check_stops(verdict, run):
+    """Each stop of a server belongs to a fault that the verdict admits, or is reported. Reports leave out repeats."""
+    result = next((each for each in verdict.get("checkers", ()) if each["checker"] == "server-exits"), None)
+    if result is None or len(result.get("anomalies", ())) >= MAX_REPORTED_CRASHES:
+        return
+    admits_faults = any(row["effective"] for row in verdict.get("faults") or ())
+    faults = [fault for fault in run.faults.values() if admits_faults or not fault.was_misrecorded]
+    for exited in run.exits:
+        is_reported = re.search(rf"\b{re.escape(exited['node'])} (?:exited|was terminated)", json.dumps(result))
+        if not is_reported and not any(fault.may_have_stopped(exited) for fault in faults):
+            yield f"{exited['node']} stopped at {exited['time'] / S:.1f} s, without a fault or a report"
 
 
 def check_summary(verdict, run):

@@ -13,6 +13,7 @@ CLOCK_SLACK_NS = S // 2
 """A log's wall clock and the history's monotonic clock are read apart, and the former may be adjusted."""
 TIMESTAMP = re.compile(r"(\d{4})[-/](\d\d)[-/](\d\d)[T ](\d\d):(\d\d):(\d\d)(?:[.,](\d+))?")
 NO_ANSWER = (None, "unavailable")
+STOPPING = {"stops-process", "restarts-process", "impairs-disk", "damages-files", "changes-membership"}
 ESCAPE = re.compile(r"\x1b\[[\d;]*m")
 
 
@@ -51,7 +52,27 @@ class Injection:
 
     @property
     def result(self):
-        return self._step(False, False) or {}
+        result = self._step(False, False) or {}
+        return result | {"type": "ok", "evidence": result["evidence"]["begin"]} if self.was_misrecorded else result
+
+    @property
+    def was_misrecorded(self):
+        """Earlier releases recorded a failure although they had stopped a server, and then healed it without events."""
+        evidence = (self._step(False, False) or {}).get("evidence") or {}
+        begun = json.dumps(evidence.get("begin"))
+        return '"trouble"' in begun and bool(re.search('could be torn|could be damaged|"pid"', begun))
+
+    def may_have_stopped(self, exited):
+        """A server may take ten seconds to exit after anything but a plain stop."""
+        effects = (self.result or self.events[0]).get("effects")
+        if effects is not None and not STOPPING & set(effects):
+            return False
+        if exited["node"] not in self.nodes or (self.result.get("type") == "fail" and not self.is_confirmed):
+            return False
+        last = self.events[-1]
+        is_over = self.was_misrecorded or (last["type"] == "ok" and last["value"].get("action") != "begin")
+        delay = 0 if effects and set(effects) <= {"stops-process", "loses-unsynced-data"} else 10 * S
+        return self.requested <= exited["time"] and (not is_over or exited["earliest"] <= last["time"] + delay)
 
     @property
     def is_confirmed(self):
@@ -69,7 +90,7 @@ class Injection:
     @property
     def healing(self):
         """When healing was requested. The final restart has no such event, so nothing is sure after its start."""
-        if not self.events[0].get("fault"):
+        if not self.events[0].get("fault") or self.was_misrecorded:
             return self.requested
         return (self._step(True, True) or {"time": inf})["time"]
 

@@ -105,3 +105,14 @@ def test_a_run_that_was_changed_after_its_check_is_not_audited(run):
     assert is_fresh_real_run(run)
     os.truncate(run / "history.jsonl", 10)
     assert not is_fresh_real_run(run)
+
+
+@pytest.mark.parametrize(
+    ("time", "anomalies", "is_explained"),
+    [(2800, [], True), (700, [], False), (7500, [], False), (700, [{"text": "n1 exited with code 1."}], True)],
+)
+def test_each_stop_belongs_to_a_fault_or_is_reported(run, time, anomalies, is_explained):
+    exits = [{"node": "n1", "code": 1, "started": 0, "earliest": time * MS, "time": time * MS}]
+    (run / "run.json").write_text(json.dumps(json.loads((run / "run.json").read_text()) | {"exits": exits}))
+    verdict = {"checkers": [{"checker": "server-exits", "anomalies": anomalies}]}
+    assert (audit(run, verdict) == []) == is_explained

@@ -58,6 +58,7 @@ def test_false_statements_of_release_0_7_are_found(name, problem):
         ("openraft-interrupted", "kv2 answered none", "Not done"),
         ("openraft-crash-after-trigger", "Done received snapshot chunk", "not known"),
         ("openraft-crash-text", "cannot restart: Log id is not consecutive when append", "StorageError"),
+        ("seaweedfs-power-without-effect", "filer lost power", "ineffective"),
         ("huey-lost-job", "worker was shut down gracefully", "was stopped"),
     ],
 )

@@ -139,3 +139,16 @@ def test_a_worker_may_rely_on_its_policy_while_a_dependency_has_a_fault(config, 
     assert bool(result.anomalies) == (faulty is None)
     assert bool(exit_advice([result])) == (faulty is None and code != 139)
     assert not faulty or "restart policy after a fault on db" in result.details["warnings"][0]
+
+
+@pytest.mark.parametrize(
+    ("name", "silent", "started_s", "faulty"),
+    [("n1", True, 0, ["db"]), ("n1", False, 0, []), ("n1", True, 15, []), ("n2", True, 0, [])],
+)
+def test_a_silent_drop_never_ends_for_the_process_that_had_the_connection(name, silent, started_s, faulty):
+    faults = exit_watcher._Faults()
+    for event in fault("reset", 10, 20, 21, targets=("db", "n1")):
+        event.value["silent"] = silent
+        faults.add(event)
+    exited = ServerExit(node=name, code=1, started=started_s * S, earliest=90 * S, time=90 * S)
+    assert faults.faulty_dependencies(Node(name, "", 0, "", None, Layout(dependencies=["db"])), exited) == faulty

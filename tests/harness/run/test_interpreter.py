@@ -115,6 +115,11 @@ def test_a_back_off_delays_the_next_operation_and_not_the_response(tmp_path: Pat
     assert [time for time, *_ in rows(lab.run([Invocation(f="write")] * 2))] == [0, 0.001, 0.101, 0.102]
 
 
+def test_a_process_is_retired_although_the_phase_ends_during_its_back_off(tmp_path: Path) -> None:
+    lab = Lab(tmp_path, after(1.95, Completion(type=EventType.INFO, back_off_s=0.1)))
+    assert [event.process for event in lab.run({"f": "write"}, {"f": "write"})] == [0, 0, 1, 1]
+
+
 def test_a_completion_without_a_value_has_that_of_its_invocation(tmp_path: Path) -> None:
     events = Lab(tmp_path, after(0, OK)).run({"f": "cas", "key": "k", "value": [1, 2]})
     assert [event.value for event in events] == [[1, 2], [1, 2]]

@@ -55,3 +55,12 @@ def test_nightly(project: Path) -> None:
     (project / "elsewhere").mkdir()
     code, out, err = run(project / "elsewhere", "nightly", "../night.toml")
     assert (code, "1 valid" in out) == (0, True), out + err
+
+
+def test_a_service_that_exits_during_the_setup_is_reported_instead_of_the_hook(project: Path) -> None:
+    with (project / "system.py").open("a") as system:
+        system.write("DictionaryClient.startup_timeout_s = 1000\n")
+        system.write("DictionaryClient.setup_cluster = lambda self: self.run_command('sleep 2; kill $PID; exit 1')\n")
+    code, _, err = run(project, "run", *SYSTEM, "--services=db:8080", "--nemesis=none")
+    assert code == 3
+    assert "Service db exited with code 143" in err

@@ -110,3 +110,13 @@ def test_a_hook_that_hangs_is_named():
 
     with pytest.raises(PluginError, match=r"setup_cluster\(\) at .*test_hooks.py:\d+ did not return"):
         set_up(Stuck)
+
+
+@pytest.mark.processes
+def test_a_server_that_exits_during_the_setup_is_reported_instead_of_the_hook(tmp_path):
+    hook = "DictionaryClient.setup_cluster = lambda self: self.run_command('kill $PID; exit 1')"
+    write_system(tmp_path, client=f"DictionaryClient.startup_timeout_s = 1000; {hook}")
+    code, _, err = run(tmp_path, *RUN, *QUIET)
+    assert code == 3
+    assert "A server crashed during start-up" in err
+    assert "n1 was terminated by signal 15" in err
