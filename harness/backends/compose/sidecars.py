@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Final, Literal
 
+from raftstorm.checkers.fault_outcomes import Done
 from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, ServiceContainer
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.node import Node
@@ -37,13 +38,15 @@ class ProcessesWithSidecars(ShellProcesses):
         self._disturbed: set[str] = set()
         """The sidecars that a fault has stopped or paused. Healing starts only these, and none that exited itself."""
 
-    async def _each(self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str) -> Evidence:
+    async def _each(
+        self, names: Iterable[str], action: Callable[[Node], Awaitable[Details]], name: str, does: Done = Done.PLANNED
+    ) -> Evidence:
         """Applies an action to nodes and sidecars. `names` are the targets, and `name` is a key of `_CHANGES`."""
         actions = {
             target: self._change(target, name) if target in self._sidecars else action(self._nodes[target])
             for target in names
         }
-        return await on_each(self._world, actions, name=name)
+        return await on_each(self._world, actions, name=name, does=does)
 
     async def _change(self, sidecar: str, action: str) -> Details:
         container = self._sidecars[sidecar]
