@@ -90,8 +90,8 @@ class FaultContext:
     """The stage of each waiting fault whose kind runs in stages: all upgrades, for example, precede all downgrades."""
     fired_points: list[str] = field(default_factory=list)
     """The crash points that triggers pass over, because one has fired there."""
-    avoided_until_ns: dict[tuple[str, str], int] = field(default_factory=dict)
-    """For each kind of fault and node or link that had an `Obstacle`, when random faults may try it again."""
+    avoided: dict[tuple[str, str], tuple[int, str]] = field(default_factory=dict)
+    """For each kind of fault and node or link that had an `Obstacle`, until when random faults avoid it, and why."""
     simulated: bool = False
     """A simulation records every ineffective attempt as a failure, so that stored seeds replay unchanged."""
 
@@ -284,10 +284,12 @@ class FaultLifecycle:
         injection = self._kind.plan(self._variant, view, rng)
         if must_spare_nodes and held_by(injection):
             raise NoTarget(QUORUM_RECOVERING)
-        places, now_ns = injection.describe().get("links") or injection.targets, self._context.world.now()
-        avoided = [now_ns < self._context.avoided_until_ns.get((self._kind.name, str(place)), 0) for place in places]
-        if self._is_random and avoided and all(avoided):
-            raise NoTarget(f"it did not work on {', '.join(places)} earlier")
+        if self._is_random and self._context.avoided:
+            places = injection.describe().get("links") or injection.targets
+            known = (self._context.avoided.get((self._kind.name, str(place)), (0, "")) for place in places)
+            until_ns, reason = min(known, default=(0, ""))
+            if self._context.world.now() < until_ns:
+                raise NoTarget(reason)
         return injection
 
     def _log_new_attempt(self, injection: Injection | None) -> LoggedAction:
@@ -322,11 +324,11 @@ class FaultLifecycle:
         """Records what an ineffective injection did. Returns True if that stays active."""
         done = dict.fromkeys(injection.targets, Done.UNKNOWN) if evidence.done is None else evidence.done
         obstacles = evidence.obstacles
-        if self._view.busy or self._context.get_view().busy.difference(self.held):  # peers that are down have none
+        if self._view.busy or self._context.get_view().busy.difference(self.held):  # a peer may just be down
             obstacles = {place: each for place, each in obstacles.items() if each is not Obstacle.NO_CONNECTION}
-        for place in obstacles:
-            self._context.avoided_until_ns[self._kind.name, place] = self._context.world.now() + OBSTACLE_MEMORY_NS
         deviation = Deviation(self._kind.name, str(evidence.reason), done, obstacles)
+        until_ns = self._context.world.now() + OBSTACLE_MEMORY_NS
+        self._context.avoided.update({(self._kind.name, place): (until_ns, deviation.reason) for place in obstacles})
         if set(done.values()) <= {Done.NOTHING}:
             await self._undo(injection)  # a capability may have reserved the nodes
         self._outcome = entry.deviate(deviation, evidence.details)

@@ -56,7 +56,7 @@ class ProcessesWithSidecars(ShellProcesses):
             state = await _state(container)
             if is_injecting:
                 if state != "running":
-                    raise FaultError(f"{sidecar}: its container is {state}")
+                    raise FaultError(f"{sidecar}: its container is {state}", Done.NOTHING)
                 self._disturbed.add(sidecar)
             elif state == "running" or sidecar not in self._disturbed:  # there is nothing to heal
                 self._disturbed.discard(sidecar)

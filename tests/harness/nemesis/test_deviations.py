@@ -88,6 +88,12 @@ def test_a_missing_connection_is_an_obstacle_unless_a_fault_explains_it(is_down)
     assert impossible_faults(events) == ([] if is_down else [Impossible("reset", "n1->n2", Obstacle.NO_CONNECTION)])
 
 
+def test_the_warning_about_an_unhandled_stop_signal_names_pid_1():
+    evidence = {"n1": {"forced": True, "unhandled": True}}
+    stop = Event(index=0, time=0, process="nemesis", type=EventType.OK, f="terminate", value={}, evidence=evidence)
+    assert "only as PID 1" in check_exits([], [stop]).details["warnings"][0]
+
+
 def site_without_writes(*names):
     async def is_used(node):
         return node.name not in names

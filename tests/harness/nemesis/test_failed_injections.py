@@ -43,7 +43,7 @@ FAULTS = [
     ("reset", LINKS | {"every_s": 60}),
     ("reset", LINKS | {"silent": True}),
     ("client-network", NODES | {"shape": "cut"}),
-    ("trigger", {"steps": [{"on": "log:ready", "node": "n1", "do": "kill", "for": 1}]}),
+    ("trigger", {"steps": [{"on": "log ready", "node": "n1", "do": "kill", "for": 1}]}),
 ]
 KINDS = load_kinds([*dict.fromkeys(kind for kind, _ in FAULTS)])
 EFFECTS = {"down": CRASHES, "off": {Effect.LOSES_UNSYNCED_DATA}, "damaged": {Effect.DAMAGES_FILES}}
