@@ -102,6 +102,9 @@ class _SearchOptions(NamedTuple):
         "cluster": "sim; auto with a system; with --server, local if it supports power faults",
     },
 )
+@click.option(
+    "--verbose", is_flag=True, help="On real nodes, list every failure in full, with its --expected patterns."
+)
 @json_option
 @debug_option
 def explore(
@@ -112,6 +115,7 @@ def explore(
     learns: bool | None,
     keep_going: bool,
     resume: Path | None,
+    verbose: bool,
     as_json: bool,
     **flags: Any,
 ) -> None:
@@ -148,6 +152,7 @@ def explore(
     if minutes is None and runs is None:
         minutes = DEFAULT_MINUTES
     budget_s = None if minutes is None else 60 * minutes
+    session.verbose = verbose
     session.run(budget_s, runs)
     _report(session, as_json)
 

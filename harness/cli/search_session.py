@@ -22,7 +22,7 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.execution.batch.runner import Executor
-from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
+from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries, list_lines
 from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_expected
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.reduction import Reducer
@@ -69,6 +69,7 @@ class Session(ABC):
     experiment: Experiment
     store: SearchStore
     explorer: Explorer
+    verbose: bool = field(default=False, init=False)
     seconds: float = field(default=0.0, init=False)
     interrupted: _Interruption | None = field(default=None, init=False)
 
@@ -328,9 +329,7 @@ class RealSession(Session):
         return add_up(self.explorer.totals.real).facts()
 
     def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
-        for bug in bugs:
-            yield from bug.lines(self.store)
-        yield from (f"to pass over {bug.number}: {bug.expected_flags}" for bug in bugs)
+        return list_lines(bugs, self.store, verbose=self.verbose)
 
     def _hints(self) -> Iterator[str]:
         if avoided := avoided_in(self.explorer.totals.real):

@@ -39,7 +39,7 @@ from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
-from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
+from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, portable_path
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder, create, find
 from raftstorm.results.storage.untrusted_values import plain
@@ -272,6 +272,7 @@ def _real_summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, fold
         yield f"  may not be minimal: {shrinker.caveat}"
     failure = shrunk.example.reproductions[0].group
     yield f"{failure.title}: {failure.text}"
+    yield f"  {portable_path(folder.path / BUG_REPORT)}"
     yield f"  {portable_path(folder.report_path)}"
     yield f"This {shrunk.rate}:"
     yield f"  {folder.run()['command']}"

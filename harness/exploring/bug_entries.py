@@ -12,7 +12,7 @@ such as a power failure. A *reduction* is an attempt to find a short schedule th
 from __future__ import annotations
 
 import shlex
-from collections.abc import Container, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
@@ -32,16 +32,19 @@ from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,
     ObservedFailure,
-    failure_groups,
+    examples_of,
     failure_title,
 )
-from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
+from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, repeat_command
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.headings import Heading, by_heading
 
 FILE: Final = "bugs.json"
+MAX_EXAMINED_RUNS: Final = 5
 MAX_RECIPE_CHARACTERS: Final = 600
 
 
@@ -135,17 +138,27 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         }
         return {recipe: _command(path) for recipe, path in paths.items() if path}
 
+    @property
+    def name(self) -> str:
+        """Names the entry below its heading, which has the class, and says how often the search has seen it."""
+        failure = replace(self.group.primary, trigger="")
+        title = FailureGroup((replace(self.evidence[0], failure=failure),)).title
+        remarks = "; ".join(filter(None, (failure.workload, self.also_as)))
+        runs = f"in {len(self.seeds)} of {plural(self.search_runs, 'run')}"
+        return f"{self.number}. {title} ({remarks}), {runs}" if remarks else f"{self.number}. {title}, {runs}"
+
     def lines(self, store: SearchStore) -> Iterator[str]:
-        """Yields the entry as the terminal shows it."""
-        heading = f"{self.number}. {self.group.title}"
+        """Yields the entry as the terminal shows the example of a heading."""
         is_crash = bool(self.group.primary.site)  # the title of a crash already has its error
-        yield heading if is_crash else f"{heading}: {self.group.brief}"
-        if self.schedule:
-            yield f"   trigger: {self.trigger}"
-        yield f"   rate: {self.rate}"
+        yield self.name if is_crash or not self.group.brief else f"{self.name}: {self.group.brief}"
         if self.cause:
             yield f"   cause: {self.cause}"
-        yield f"   {self.command(store) or 'its run is gone'}"
+        if self.schedule:
+            yield f"   trigger: {self.trigger}. It {Rate(self.schedule.failed, self.schedule.runs)}"
+        if command := self.command(store):
+            yield f"   {command}"
+        if report := _file_in(store.kept_run(self.reduced_run), BUG_REPORT):
+            yield f"   bug report: {report}"
         for recipe, command in self.alternatives(store).items():
             yield f"   or {recipe}: {command}"
 
@@ -169,9 +182,30 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "run": str(path) if path else None,
             "schedule": _file_in(reduced_run, SCHEDULE),
             "experiment": _file_in(reduced_run, REPRODUCER),
+            "bug_report": _file_in(reduced_run, BUG_REPORT),
             "command": self.command(store),
             "other_schedules": self.alternatives(store),
         }
+
+
+def headings_of(entries: Sequence[BugEntry]) -> list[Heading[BugEntry]]:
+    return by_heading(entries, lambda entry: entry.group)
+
+
+def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool = False) -> Iterator[str]:
+    """Yields the list for the terminal. `verbose` shows every entry in full, with its patterns."""
+    for heading in headings_of(entries):
+        if heading.title:
+            yield heading.title
+        for entry in (heading.example, *heading.further):
+            if verbose or entry is heading.example:
+                yield from (f"  {line}" for line in entry.lines(store))
+            elif store.kept_run(entry.reduced_run):
+                yield f"  {entry.name}: {entry.command(store)}"
+            else:
+                yield f"  {entry.name}"
+            if verbose:
+                yield f"     to pass over it: {entry.expected_flags}"
 
 
 def _file_in(run: Path | None, name: str) -> str | None:
@@ -210,15 +244,29 @@ def bug_entries(
     with suppress(OSError, msgspec.MsgspecError):
         stored = msgspec.json.decode((store.folder / FILE).read_bytes(), type=_StoredList)
         if stored.journal_lengths == journal_lengths and all(entry.evidence for entry in stored.bugs):
-            return stored.bugs
+            return _without_repeated_examples(stored.bugs)
 
-    bugs_of_this_search = filter(_was_seen, list_bugs(outcomes, reductions))
-    bugs = dict(enumerate(bugs_of_this_search, start=1))
-    entries = [_create_entry(number, bugs, store, reductions, runs) for number in bugs]
+    bugs = numbered_bugs(outcomes, reductions)
+    entries = _without_repeated_examples([_create_entry(number, bugs, store, reductions, runs) for number in bugs])
     if save:
         with suppress(StoreError):  # the list can be made again from the journals
             write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(journal_lengths, entries)))
     return entries
+
+
+def numbered_bugs(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> dict[int, Bug]:
+    return dict(enumerate(filter(_was_seen, list_bugs(outcomes, reductions)), start=1))
+
+
+def _without_repeated_examples(entries: Sequence[BugEntry]) -> list[BugEntry]:
+    """Leaves an anomaly to one entry, if possible of a known class. A journal has only one per symptom and run."""
+    owners: dict[tuple[str, str], BugEntry] = {}
+    result = []
+    for entry in sorted(entries, key=lambda entry: entry.group.primary.trigger == triggers.UNKNOWN):
+        if owners.setdefault((entry.reduced_run or entry.found_in, entry.group.text), entry) is not entry:
+            entry = replace(entry, evidence=(ObservedFailure(entry.group.primary, text=""), *entry.evidence[1:]))
+        result.append(entry)
+    return sorted(result, key=lambda entry: entry.number)
 
 
 def _was_seen(bug: Bug) -> bool:
@@ -234,10 +282,12 @@ def _create_entry(
     others = {other_number: other for other_number, other in bugs.items() if other_number != number}
     # Runs with the symptom that names the bug are the best examples, so they come first.
     occurrences = sorted(bug.occurrences, key=lambda each: each.failure.has_name_of(bug.failure), reverse=True)
-    run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
-    found_in = next((name for name in run_names if store.kept_run(name)), "")
+    run_names = [store.run_name(occurrence.outcome) for occurrence in occurrences]
+    kept = [name for name in dict.fromkeys(run_names) if store.kept_run(name)]
     reduced_run = bug.reductions[0].run if bug.reductions else ""
-    main_evidence = _main_evidence(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
+    example_run, main_evidence = _example(bug, [reduced_run, *kept[:MAX_EXAMINED_RUNS]], store)
+    found_in = example_run if example_run in kept else next(iter(kept), "")
+    main_evidence = replace(main_evidence, failure=replace(bug.failure, system=""))
     symptom_ids = [symptom.id for occurrence in occurrences for symptom in occurrence.group.symptoms]
     patterns = _patterns(bug)
     return BugEntry(
@@ -257,27 +307,15 @@ def _create_entry(
     )
 
 
-def _main_evidence(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
-    """Returns the failure that names a bug, with a text and if possible a cause.
-
-    The journal has no causes, so the same failure in the verdict of one of the stored `runs` is preferred."""
-    in_journal = (each.group.evidence[0] for each in bug.occurrences if each.failure.has_name_of(bug.failure))
-    evidence = next(in_journal, ObservedFailure(replace(bug.failure, trigger=""), text=""))
-    group_keys = {evidence.failure.group_key}
-    if bug.schedule:
-        group_keys.add(bug.schedule.failure.group_key)
-    if in_verdicts := list(_evidence_in_verdicts(group_keys, runs)):
-        with_cause = (stored for stored in in_verdicts if stored.cause)
-        evidence = next(with_cause, in_verdicts[0])
-    return replace(evidence, failure=replace(bug.failure, system=""))
-
-
-def _evidence_in_verdicts(group_keys: Container[object], runs: Sequence[Path | None]) -> Iterator[ObservedFailure]:
-    for run in filter(None, runs):
+def _example(bug: Bug, runs: Sequence[str], store: SearchStore) -> tuple[str, ObservedFailure]:
+    """Returns a run and its anomaly with the bug's symptom and class, if possible one that has a cause."""
+    examples = []
+    for name in filter(store.kept_run, runs):
         with suppress(StoreError):
-            for group in failure_groups(run={}, verdict=RunFolder(run).verdict() or {}):
-                if replace(group.primary, system="").group_key in group_keys:  # the journal's keys name no system
-                    yield group.evidence[0]
+            verdict = decode_verdict(RunFolder(store.folder / name).verdict())
+            examples += [(name, observed) for observed in examples_of(bug.failure, verdict).values()]
+    examples += [("", each.group.evidence[0]) for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
+    return min(examples, key=lambda example: not example[1].cause, default=("", ObservedFailure(bug.failure, text="")))
 
 
 def _one_for_each_symptom(main: ObservedFailure, occurrences: Sequence[Occurrence]) -> tuple[ObservedFailure, ...]:

@@ -29,13 +29,13 @@ import msgspec
 
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, harm_of, severity
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
+from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, severity
 from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.views.headings import HeadingKey, heading_key
 
 CARRIED_OVER: Final = -1
 """The `source` of a reduction that was taken over from an earlier night's search."""
-DELETED_VALUE: Final = "deleted-value"
-"""The symptom that a deleted value has returned. Checkers have several names for that, so a search adds this one."""
 MAX_ATTEMPTS: Final = 2
 """The most reductions for one key. If the first finds no schedule, another run with that key may do better."""
 
@@ -49,6 +49,7 @@ class Key(NamedTuple):
 class EpisodeOfRun(NamedTuple):
     run: int
     episode: int | None
+    trigger: str
 
 
 class Occurrence(NamedTuple):
@@ -74,7 +75,11 @@ class Occurrence(NamedTuple):
     @property
     def origin(self) -> EpisodeOfRun:
         """The episode that most likely caused it. Failures with the same origin share one reduction."""
-        return EpisodeOfRun(self.outcome.number, self.finding.episode)
+        return EpisodeOfRun(self.outcome.number, self.finding.episode, self.key.trigger)
+
+    @property
+    def heading(self) -> HeadingKey:
+        return heading_key(self.failure, self.key.trigger)
 
     @property
     def suspect(self) -> Mapping[str, int]:
@@ -103,6 +108,8 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     source: int
     """The number of the run that showed the failure, or CARRIED_OVER."""
     failure: Failure
+    trigger: str = ""
+    """The class that the failure had in that run. Earlier releases did not store it."""
     trials: int = 0
     schedule: ShortSchedule | None = None
     """None if the failure did not recur."""
@@ -117,6 +124,8 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return {Key(symptom, self.schedule.trigger) for symptom in self.schedule.produced}
 
     def was_for(self, occurrence: Occurrence) -> bool:
+        if self.trigger not in ("", occurrence.key.trigger):
+            return False
         return self.source == occurrence.outcome.number and self.failure.symptom == occurrence.failure.symptom
 
 
@@ -205,21 +214,15 @@ def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]
     return schedule is None, severity(failure, failure.trigger, is_exotic=is_exotic)
 
 
-def was_tried(failure: Failure, reductions: Sequence[Reduction]) -> bool:
-    """Returns True if a reduction was for this symptom or its schedule has shown it, in any class of trigger."""
-    if any(reduction.failure.symptom == failure.symptom for reduction in reductions):
-        return True
-    return any(reduction.schedule.share_of(failure) for reduction in reductions if reduction.schedule)
-
-
-class _Urgency(NamedTuple):
-    """A sort key for the failures that wait for a reduction. The lowest is next."""
-
-    was_tried: bool
-    reductions_of_same_harm: int
-    """Wrong data, crashes and outages take turns. Wrong data has so many symptoms that it would use all the time."""
-    has_known_class: bool
-    """A failure of unknown class goes first, because only its own reduction can tell which bug it belongs to."""
+def reductions_under(heading: HeadingKey, reductions: Sequence[Reduction]) -> int:
+    """Counts the reductions that were for a heading of the list, or that have given it a schedule."""
+    count = 0
+    for reduction in reductions:
+        headings = [heading_key(reduction.failure, reduction.trigger)]
+        if schedule := reduction.schedule:
+            headings.append(heading_key(schedule.failure, schedule.trigger))
+        count += heading in headings
+    return count
 
 
 def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> list[Occurrence]:
@@ -244,10 +247,7 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
     return sorted(waiting, key=lambda occurrence: _urgency(occurrence, reductions))
 
 
-def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> _Urgency:
-    reduced_harms = [harm_of(reduction.failure) for reduction in reductions]
-    return _Urgency(
-        was_tried=was_tried(occurrence.failure, reductions),
-        reductions_of_same_harm=reduced_harms.count(harm_of(occurrence.failure)),
-        has_known_class=occurrence.key.trigger != triggers.UNKNOWN,
-    )
+def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[int, bool, bool]:
+    """Headings take turns. An unknown class goes last, because it mostly turns out to be one of the others."""
+    was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
+    return reductions_under(occurrence.heading, reductions), occurrence.key.trigger == triggers.UNKNOWN, was_tried

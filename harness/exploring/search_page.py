@@ -13,19 +13,20 @@ from pathlib import Path
 from typing import Final
 
 import msgspec
-from jinja2 import Environment, FileSystemLoader, StrictUndefined
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.exploring.bug_entries import bug_entries
+from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, item_rows, version_notice
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.results.nightly.bug_report import stored_bug_report
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import write_atomically
 from raftstorm.results.views import report
+from raftstorm.results.views.copy_box import SCRIPT_POLICY, copy_box
 from raftstorm.results.views.event_lanes import event_lanes
-from raftstorm.results.views.template_cache import TemplateCache
+from raftstorm.results.views.template_cache import html_environment
 
 PAGE: Final = "report.html"
 WARNINGS: Final = "warnings.json"
@@ -53,14 +54,7 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
     """Returns a self-contained page. Links lead to `run_page` in a run's directory; None leaves them out."""
     outcomes = [*store.journal.read()]
     totals, novelty = totals_of(outcomes), _novelty(outcomes)  # a chart shows the novelty of the runs as bars
-    environment = Environment(
-        loader=FileSystemLoader([Path(__file__).parent, Path(report.__file__).parent / "shared"]),
-        bytecode_cache=TemplateCache(),
-        autoescape=True,
-        undefined=StrictUndefined,
-        trim_blocks=True,
-        lstrip_blocks=True,
-    )
+    environment = html_environment(Path(__file__).parent, Path(report.__file__).parent / "shared")
     environment.filters["text"] = lambda value: printable(str(value))
     rows = sorted(zip(outcomes, novelty, strict=True), key=lambda row: not row[0].findings)  # failures first
     runs_by_pattern: Counter[str] = Counter()
@@ -70,7 +64,9 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
     return environment.get_template("search_page.html.j2").render(
         store=store,
         totals=totals,
-        entries=bug_entries(store, outcomes),
+        headings=headings_of(bug_entries(store, outcomes)),
+        bug_report=lambda run: copy_box("Bug report in Markdown", stored_bug_report(store.kept_run(run))),
+        script_policy=SCRIPT_POLICY,
         expected=runs_by_pattern,
         avoided=avoided_in(outcomes),
         warnings=_stored_warnings(store),

@@ -33,6 +33,7 @@ from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
 from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
 from raftstorm.results.nightly.reader import NightlyResult, read_result
 from raftstorm.results.storage.recorded_cluster import display_names
+from raftstorm.results.views.headings import by_heading
 
 MAX_RUNS: Final = 200
 
@@ -119,7 +120,7 @@ def failure_list(request: Request) -> Response:
     return render(
         request,
         "failures.html.j2",
-        searched=searched_bugs,
+        searched=by_heading(searched_bugs, lambda bug: bug.entry.group, lambda bug: bug.system),
         groups=other_groups,
         system_names=_system_names(store, nightly),
         failure_title=failure_title,

@@ -15,9 +15,12 @@ from raftstorm.harness.serve.failure_pages import SUMMARY_POLICY
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.views.copy_box import SCRIPT_POLICY
 
 MAX_SEARCHES: Final = 60
-SEARCH_POLICY: Final = "default-src 'none'; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'"
+SEARCH_POLICY: Final = (
+    f"default-src 'none'; {SCRIPT_POLICY}; style-src 'unsafe-inline'; img-src data:; frame-ancestors 'none'"
+)
 
 
 def search_list(request: Request) -> Response:

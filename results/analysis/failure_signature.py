@@ -45,7 +45,15 @@ from raftstorm.results.analysis.cause.direct_violations import (
     crash_error,
     first_words,
 )
-from raftstorm.results.analysis.triggers import CLASSES, NETWORK_OR_PROCESS, RARITY, UNKNOWN
+from raftstorm.results.analysis.triggers import (
+    CLASSES,
+    MISSED_DELETE,
+    NETWORK_OR_PROCESS,
+    RARITY,
+    UNKNOWN,
+    circumstances_of,
+    class_of,
+)
 from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.stored_verdict import (
     AVAILABILITY,
@@ -57,6 +65,8 @@ from raftstorm.results.storage.stored_verdict import (
 from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
 MAX_TITLE_CHARACTERS: Final = 80
+DELETED_VALUE: Final = "deleted-value"
+"""The symptom that a deleted value has returned. Checkers have several names for that, so a search adds this one."""
 QUEUE_CHECKER: Final = "total-queue"
 FAILED_WRITES: Final = frozenset({"read-of-failed-write", "element-of-failed-add"})
 _SYNONYMS: Final = {
@@ -366,6 +376,23 @@ def _explanation(cause: Cause, position: int) -> str:
 def signatures(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[int, Failure]:
     """Maps the position of each anomaly in a verdict to its signature."""
     return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
+
+
+def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFailure]:
+    """Returns the anomalies with a symptom by their positions, the clearest first.
+
+    If some have the wanted class of trigger, the others are left out. Only the clearest of a cause keeps its text."""
+    clearest = {position for cause in verdict.causes for position in cause.anomalies[:1]}
+    examples, of_class = {}, {}
+    for observed, _, _, position in _anomalies({}, verdict):
+        anomaly = verdict.anomalies[position]
+        is_deleted_value = wanted.kind == DELETED_VALUE and anomaly.details.get(MISSED_DELETE)
+        if is_deleted_value or observed.failure.symptom == wanted.symptom:
+            unexplained = msgspec.structs.replace(observed, cause="", events=())
+            examples[position] = observed if position in clearest else unexplained
+            if class_of(circumstances_of(anomaly)) == wanted.trigger:
+                of_class[position] = examples[position]
+    return of_class or examples
 
 
 def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failure, list[str]]:

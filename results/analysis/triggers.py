@@ -19,12 +19,16 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Final
 
+from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, plain
 
 AFTER: Final = "after"
+CANDIDATES: Final = "candidates"
 SUSPECT: Final = "suspect"
-"""An anomaly's details have its circumstances and the id of its likeliest fault under these keys."""
+FAILED_BY: Final = "failed_by"
+"""The keys of an anomaly's details for its circumstances, the ranked ids of the faults that may have caused it, the
+first of those, and the end of its interval."""
 MISSED_DELETE: Final = "missed_delete"
 """An anomaly's details have this key if a read returned a value that had been deleted."""
 
@@ -42,6 +46,8 @@ _MOST_SPECIFIC: Final = (DISK_FAULT, POWER_FAILURE, FAILOVER, RESTART)
 """The general terms that say more than a kind of fault does, in order of precedence."""
 _LEAST_SPECIFIC: Final = (NETWORK_OR_PROCESS, FAULT)
 _GENERAL_TERMS: Final = frozenset({*_MOST_SPECIFIC, *_LEAST_SPECIFIC})
+_ONLY_POWER: Final = frozenset({"power", FINAL_RESTART})
+"""In a run with power faults, the final restart is a power failure too."""
 RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3}
 """Orders the classes from the most common in production to the rarest."""
 
@@ -72,7 +78,8 @@ def class_of(circumstances: Collection[str]) -> str:
     if not circumstances:
         return ""
     harshest = harshest_class(circumstances)
-    if harshest in (DISK_FAULT, POWER_FAILURE) and len(_kinds(circumstances)) > 1:
+    kinds = {*_kinds(circumstances)}
+    if harshest in (DISK_FAULT, POWER_FAILURE) and len(kinds) > 1 and kinds != _ONLY_POWER:
         return UNKNOWN  # one of the other kinds of fault may have been enough
     return harshest
 

@@ -25,7 +25,8 @@ MAX_BYTES: Final = 19_000_000
 REPORT: Final = "report.html"
 REPRODUCER: Final = "reproducer.toml"
 """The experiment file, with its schedule, in the directory of a reduced run."""
-REPLAY_FILES: Final = ("run.json", "verdict.json", "history.jsonl", "schedule.toml", REPRODUCER)
+BUG_REPORT: Final = "bug-report.md"
+REPLAY_FILES: Final = ("run.json", "verdict.json", "history.jsonl", "schedule.toml", REPRODUCER, BUG_REPORT)
 OMITTED: Final = "messages.jsonl"
 """This file is large, and a replay recreates it."""
 

@@ -11,12 +11,14 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.metrics import FAILOVER
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import main_file
+from raftstorm.results.nightly.bug_report import stored_bug_report
 from raftstorm.results.nightly.comparison import Comparison
 from raftstorm.results.nightly.history import cell_histories
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.copy_box import SCRIPT_POLICY, copy_box
 from raftstorm.results.views.event_lanes import event_lanes
 from raftstorm.results.views.template_cache import html_environment
 
@@ -46,6 +48,9 @@ def render_html(
         comparison=comparison,
         event_lanes=event_lanes,
         links={run: link for run, copy in copies.items() if (link := main_file(result.folder, copy))},
+        bug_reports={copy: stored_bug_report(result.folder / copy) for copy in copies.values()},
+        copy_box=copy_box,
+        script_policy=SCRIPT_POLICY,
         recent=recent,
         histories=dict(cell_histories(recent)),
         trend_titles=[title for title, _, _ in TRENDS],

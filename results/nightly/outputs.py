@@ -3,10 +3,9 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 from collections import Counter
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
@@ -19,6 +18,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.artifacts import REPORT, collect_artifacts, portable_path, repeat_command, run_files
+from raftstorm.results.nightly.bug_report import encode, escape, fenced, report_blocks
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results, groups_in
 from raftstorm.results.nightly.html_summary import render_html
 from raftstorm.results.nightly.journal_entry import BUILD, format_counts
@@ -27,7 +27,7 @@ from raftstorm.results.nightly.reader import NightlyResult, read_result, read_re
 from raftstorm.results.nightly.text_summary import render_text
 from raftstorm.results.nightly.versions import commits_between
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.sanitize import encodable, for_terminal, to_json
+from raftstorm.results.storage.sanitize import for_terminal, to_json
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views import report
@@ -37,7 +37,6 @@ STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"
 
 ISSUES: Final = "issues"
 MAX_DETAILED: Final = 20
-_MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")
 
 
 def write_outputs(
@@ -131,27 +130,32 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     """Renders summary.md, which CI systems show on the page of a job."""
     blocks = [f"## raftstorm nightly: {text_summary.headline(result, comparison)}", f"{format_counts(result.runs)}."]
     if gaps := result.coverage_gaps():
-        blocks.append(f"**Not fully checked:** {_escape('; '.join(gaps))}.")
+        blocks.append(f"**Not fully checked:** {escape('; '.join(gaps))}.")
     if uncovered := result.uncovered_assertions(MAX_DETAILED):
-        blocks.append(f"**Coverage:** {_escape(uncovered)}")
-    blocks += map(_escape, text_summary.git_problems(result))
-    failures, absent, regressions = text_summary.summary_rows(comparison)
+        blocks.append(f"**Coverage:** {escape(uncovered)}")
+    blocks += map(escape, text_summary.git_problems(result))
+    _, absent, regressions = text_summary.summary_rows(comparison)
     reproductions = [text_summary.reproduction_row(reproduction) for reproduction in result.reproductions()]
-    if rows := failures + absent + regressions + reproductions:
+    if rows := text_summary.heading_rows(comparison) + absent + regressions + reproductions:
         table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
-        blocks.append("\n".join(f"| {' | '.join(map(_escape, row))} |" for row in table))
+        blocks.append("\n".join(f"| {' | '.join(map(escape, row))} |" for row in table))
     if unmatched := text_summary.unmatched_patterns(comparison):
-        blocks.append(_escape(unmatched))
-    blocks += map(_escape, text_summary.covered_circumstances(comparison))
-    for failure in comparison.failures[:MAX_DETAILED]:
-        blocks += _failure_blocks(result, comparison, failure)
+        blocks.append(escape(unmatched))
+    blocks += map(escape, text_summary.covered_circumstances(comparison))
+    for heading in text_summary.headings(comparison)[:MAX_DETAILED]:
+        if heading.title:
+            blocks.append(f"## {escape(heading.title)}")
+        blocks += _failure_blocks(result, comparison, heading.example)
+        if heading.further:
+            lines = (text_summary.further_symptom(failure, comparison) for failure in heading.further)
+            blocks.append("\n".join(f"- {escape(line)}" for line in lines))
     if skipped := text_summary.skip_reasons(result):
-        items = ("- " + _escape(f"{cells}: {reason}") for cells, reason in skipped)
+        items = ("- " + escape(f"{cells}: {reason}") for cells, reason in skipped)
         blocks += ["### Skipped cells", "\n".join(items)]
     if reasons := text_summary.inconclusive_reasons(result)[:MAX_DETAILED]:
-        items = (f"- {plural(count, 'run')} of {_escape(reason)}" for reason, count in reasons)
+        items = (f"- {plural(count, 'run')} of {escape(reason)}" for reason, count in reasons)
         blocks += ["### Inconclusive runs", "\n".join(items)]
-    return _encode(blocks)
+    return encode(blocks)
 
 
 def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:
@@ -166,7 +170,7 @@ def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], compa
         name = f"raftstorm-{sha256(repr(first.primary.group_key).encode()).hexdigest()[:10]}"
         title = " ".join(text_summary.title(group.primary, comparison).split())
         files.setdefault(f"{ISSUES}/{state}/{name}.md", [f"# {title} [{name}]"]).extend(blocks)
-    return {path: _encode(blocks) for path, blocks in files.items()}
+    return {path: encode(blocks) for path, blocks in files.items()}
 
 
 def _issue_updates(result: NightlyResult, comparison: Comparison) -> Iterator[tuple[str, FailureGroup, list[str]]]:
@@ -175,24 +179,34 @@ def _issue_updates(result: NightlyResult, comparison: Comparison) -> Iterator[tu
     for failure, row in zip(comparison.failures, failure_rows, strict=True):
         if not failure.expected:
             where = f"On {day}, in {row.frequency} runs of {', '.join(failure.cells)}: {row.note}."
-            heading, *details = _failure_blocks(result, comparison, failure)
-            yield "open", failure.group, [heading, _escape(where), *details]
+            report = _report(result, failure)
+            heading, *details = _failure_blocks(result, comparison, failure, is_described=bool(report))
+            yield "open", failure.group, [*report, heading, escape(where), *details]
     for absent, row in zip(comparison.absent, absent_rows, strict=True):
         is_fixed = absent.more == 0
         if is_fixed and not absent.expected:
             yield "gone", FailureGroup((ObservedFailure(absent.failure, ""),)), [f"GONE on {day}: {row.frequency}."]
 
 
-def _encode(blocks: Iterable[str]) -> bytes:
-    return encodable(for_terminal("\n\n".join(blocks)) + "\n").encode()
+def _report(result: NightlyResult, failure: CurrentFailure) -> list[str]:
+    """Returns the bug report of a failure on real nodes, without its title."""
+    if failure.circumstances and failure.artifact:
+        with suppress(StoreError):
+            return report_blocks(RunFolder(result.folder / failure.artifact), failure.failure)[1:]
+    return []
 
 
-def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: CurrentFailure) -> Iterator[str]:
-    yield f"### {failure.status}: {_escape(text_summary.title(failure.failure, comparison))}"
-    facts = {
+def _failure_blocks(
+    result: NightlyResult, comparison: Comparison, failure: CurrentFailure, *, is_described: bool = False
+) -> Iterator[str]:
+    yield f"### {failure.status}: {escape(text_summary.title(failure.failure, comparison))}"
+    description = {
         "Anomaly": failure.text if failure.text != failure.cause else None,
         "Cause": failure.cause or "not determined",
         "Events": "; ".join(plain(event.as_event(), 400) for event in failure.events),
+    }
+    facts = {
+        **({} if is_described else description),
         **text_summary.search_facts(failure),
         "Evidence": text_summary.evidence(failure),
         "Bisection": text_summary.describe_bisection(failure.bisection) if failure.bisection else None,
@@ -201,18 +215,10 @@ def _failure_blocks(result: NightlyResult, comparison: Comparison, failure: Curr
         "Not shrunk": failure.shrink_error,
         "Artifact": str(portable_path(result.folder / failure.artifact)) if failure.artifact else None,
     }
-    items = [f"- **{label}:** {_escape(text)}" for label, text in facts.items() if text]
+    items = [f"- **{label}:** {escape(text)}" for label, text in facts.items() if text]
     for label, (commit, link) in text_summary.commit_links(failure).items():
         items.append(f"- **{label}:** " + (f"[{commit}]({link})" if link else commit))
     yield "\n".join(items)
     if location := text_summary.replay_location(failure):
         yield f"Replay{location}:"
-    fence = "```"
-    while fence in failure.command:
-        fence += "`"
-    yield f"{fence}sh\n{failure.command}\n{fence}"
-
-
-def _escape(text: str) -> str:
-    """Makes text from the system under test safe to embed in one line of Markdown."""
-    return _MARKUP.sub(r"\\\g<0>", " ".join(text.split()))
+    yield fenced(failure.command, "sh")

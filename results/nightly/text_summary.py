@@ -35,8 +35,9 @@ from raftstorm.results.nightly.versions import (
     version_range,
 )
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.headings import Heading, by_heading
 
-# These limits keep the summary within 24 lines, apart from events and the cells that expect a failure or are skipped.
+# These limits keep the summary within 24 lines, apart from events, searches, and expecting or skipped cells.
 MAX_FAILURES: Final = 8
 MAX_OTHER_ROWS: Final = 3
 MAX_DETAILED: Final = 2
@@ -53,9 +54,9 @@ class Row(NamedTuple):
 
 def render_text(result: NightlyResult, comparison: Comparison) -> str:
     """Returns the summary, most urgent items first, without a trailing newline."""
-    failures, absent, regressions = summary_rows(comparison)
+    _, absent, regressions = summary_rows(comparison)
     rows = [
-        *_truncate(failures, MAX_FAILURES),
+        *_truncate(heading_rows(comparison), MAX_FAILURES),
         *_truncate(absent, MAX_OTHER_ROWS),
         *_truncate(regressions, MAX_OTHER_ROWS),
         *map(reproduction_row, result.reproductions()),
@@ -75,9 +76,17 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
         lines.append(unmatched)
     lines += covered_circumstances(comparison)
     lines += [f"SKIPPED  {cells}: {reason}" for cells, reason in skip_reasons(result)]
-    unexpected = [failure for failure in comparison.failures if not failure.expected]
-    for failure in unexpected[:MAX_DETAILED]:
-        lines += _details(failure, comparison)
+    unexpected = [heading for heading in headings(comparison) if not heading.example.expected]
+    for position, heading in enumerate(unexpected[:MAX_FAILURES]):
+        if heading.title:  # a search's list is shown as the search shows it
+            example = heading.example
+            lines += [heading.title, f"  {title(example.failure, comparison)}: {plain(example.group.brief, 300)}"]
+            facts = {"cause": plain(example.cause, 600), "trigger": plain(example.trigger, 600)}
+            lines += [f"    {label}: {text}" for label, text in facts.items() if text]
+            lines += [f"  {line}" for line in _next_steps(example)]
+            lines += [f"  {further_symptom(failure, comparison)}" for failure in heading.further]
+        elif position < MAX_DETAILED:
+            lines += _details(heading.example, comparison)
     if any(each.failure for each in result.reproductions()):
         lines.append(f"Details of the expected failures: {portable_path(result.folder / 'index.html')}")
     return "\n".join(lines)
@@ -87,12 +96,35 @@ def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:
     lines = [f"{title(failure.failure, comparison)}: {plain(failure.cause or failure.text, 300)}"]
     lines += [f"    {plain(event.as_event(), 300)}" for event in failure.events]
     lines += [f"  {label.lower()}: {text}" for label, text in search_facts(failure).items()]
+    return lines + _next_steps(failure)
+
+
+def _next_steps(failure: CurrentFailure) -> list[str]:
+    lines = []
     if failure.bisection is not None:
         lines.append(f"  {describe_bisection(failure.bisection)}")
     if failure.shrink_error:
         lines.append(f"  not shrunk: {plain(failure.shrink_error, 600)}")
     size = f" ({plain(failure.shrunk_size, MAX_WIDTH)})" if failure.shrunk_size else ""
     return [*lines, f"  replay{size}{replay_location(failure)}: {failure.command}"]
+
+
+def headings(comparison: Comparison) -> list[Heading[CurrentFailure]]:
+    return by_heading(comparison.failures, lambda each: each.group, lambda each: (each.failure.system, each.expected))
+
+
+def heading_rows(comparison: Comparison) -> list[Row]:
+    """Returns the row of each heading's example, which is its most urgent failure."""
+    return [_failure_row(heading.example, comparison) for heading in headings(comparison)]
+
+
+def further_symptom(failure: CurrentFailure, comparison: Comparison) -> str:
+    return f"also {failure.status}: {title(failure.failure, comparison)}, in {frequency(failure)} runs"
+
+
+def _failure_row(failure: CurrentFailure, comparison: Comparison) -> Row:
+    what = f"{title(failure.failure, comparison)}, {_cells(failure.cells)}"
+    return Row(failure.status, what, frequency(failure), origin(failure))
 
 
 def headline(result: NightlyResult, comparison: Comparison) -> str:
@@ -109,10 +141,7 @@ def headline(result: NightlyResult, comparison: Comparison) -> str:
 
 def summary_rows(comparison: Comparison) -> tuple[list[Row], list[Row], list[Row]]:
     """Returns table rows for the current failures, the absent failures and the regressions."""
-    current = [
-        Row(each.status, f"{title(each.failure, comparison)}, {_cells(each.cells)}", frequency(each), origin(each))
-        for each in comparison.failures
-    ]
+    current = [_failure_row(each, comparison) for each in comparison.failures]
     absent = [_absence_row(each, comparison) for each in comparison.absent]
     return current, absent, [_regression_row(each) for each in comparison.regressions]
 

@@ -33,8 +33,8 @@ from raftstorm.harness.exploring.bugs import (
     Reduction,
     list_bugs,
     occurrences_in,
+    reductions_under,
     waiting_for_reduction,
-    was_tried,
 )
 from raftstorm.harness.exploring.real_search.short_schedule import short_schedule_of
 from raftstorm.harness.exploring.real_search.space import SearchSpace
@@ -51,7 +51,7 @@ from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
-from raftstorm.results.nightly.artifacts import REPRODUCER
+from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder
@@ -73,7 +73,7 @@ LONGEST_RUN_S: Final = 200.0
 """A reduction may have to wait this long for the runs in progress to end."""
 MAX_REDUCTION_S: Final = 600.0
 MAX_PORTIONS: Final = 3
-"""The time that is left is divided among at most this many new symptoms, because they often belong to one bug."""
+"""The time that is left is divided among at most this many headings of the list that have had no reduction."""
 FOLDER: Final = "reduced"
 
 
@@ -101,8 +101,8 @@ class Reducer:
     def due(self, outcomes: Sequence[Outcome], overhead_s: float) -> Due | None:
         """Returns what to reduce now, if anything. Starting and ending a run takes `overhead_s`."""
         queue = waiting_for_reduction(outcomes, self.reductions)
-        new_symptoms = {entry.failure.symptom for entry in queue if not was_tried(entry.failure, self.reductions)}
-        seconds = self._time_limit_s(len(new_symptoms), trial_cost_s=TRIAL_S + overhead_s)
+        new_headings = {entry.heading for entry in queue if not reductions_under(entry.heading, self.reductions)}
+        seconds = self._time_limit_s(len(new_headings), trial_cost_s=TRIAL_S + overhead_s)
         if not queue or seconds is None:
             return None
         most_urgent = queue[0]
@@ -110,10 +110,10 @@ class Reducer:
         known_schedules = [reduction.schedule for reduction in self.reductions if reduction.schedule]
         return Due(most_urgent, seconds, Target(after_same_episode, most_urgent.key.trigger, known_schedules))
 
-    def _time_limit_s(self, new_symptoms: int, trial_cost_s: float) -> float | None:
+    def _time_limit_s(self, new_headings: int, trial_cost_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now.
 
-        For example, a session of 1,800 s has 600 s for reductions. With three new symptoms, the first gets a portion
+        For example, a session of 1,800 s has 600 s for reductions. With three new headings, the first gets a portion
         of 200 s. With one, it gets 300 s, because half is reserved for the failures that are still to be found."""
         minimum_s = MIN_TRIALS * trial_cost_s
         usual_s = USUAL_TRIALS * trial_cost_s
@@ -122,8 +122,8 @@ class Reducer:
             available_s = min(SESSION_SHARE * self.progress.budget_s - self._spent_s, self.progress.time_left_s())
         else:  # solves: spent + available = SESSION_SHARE * (now + available)
             available_s = (SESSION_SHARE * self.progress.now_s() - self._spent_s) / (1 - SESSION_SHARE)
-        # Each new symptom gets a portion, so that a symptom that does not recur cannot use all the time.
-        portions = min(max(new_symptoms, 1), MAX_PORTIONS)
+        # Each new heading gets a portion, so that a failure that does not recur cannot use all the time.
+        portions = min(max(new_headings, 1), MAX_PORTIONS)
         portion_s = min(max(available_s / portions, minimum_s), MAX_REDUCTION_S)
         unreserved_s = available_s / 2
 
@@ -135,7 +135,7 @@ class Reducer:
             return portion_s
         if unreserved_s >= usual_s:
             return min(portion_s, unreserved_s)
-        if new_symptoms:  # only they may take from the reserve
+        if new_headings:  # only they may take from the reserve
             return min(portion_s, usual_s)
         return None
 
@@ -161,7 +161,7 @@ class Reducer:
                 reduction = self._shrink(due.occurrence, shrinker)
                 trials = shrinker.trials
         if reduction.schedule or not self.progress.interrupted():  # otherwise a later session tries again
-            self._record(reduction)
+            self._record(msgspec.structs.replace(reduction, trigger=due.occurrence.key.trigger))
 
         numbered_trials = zip(self._with_new_failures(trials, outcomes), numbers, strict=False)
         new_runs = [(template, self._store_as_run(trial, number)) for trial, number in numbered_trials]
@@ -283,7 +283,7 @@ class Reducer:
         self.progress.echo(f"trial {trial.number} has shown a new failure, and is kept as run {number}")
         with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
             path = self.store.run_path(outcome)
-            shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER), dirs_exist_ok=True)
+            shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER, BUG_REPORT), dirs_exist_ok=True)
             folder = RunFolder(path)
             folder.save_run(folder.run() | {"command": replay_command(path), "name": folder.name})
             check_run(folder)  # the verdict and the report contain the run's path

@@ -20,10 +20,13 @@ from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
+from raftstorm.results.nightly.bug_report import write_bug_report
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.store import RunFolder, write_atomically
 
 NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
+ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
+"""A system or a backend has its own defaults for these."""
 
 
 class Target(NamedTuple):
@@ -102,13 +105,14 @@ def keep_as_test(folder: RunFolder, trial: FinishedTrial, rate: object, caveat: 
     write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{schedule.recipe}: {rate}"}
     folder.save_run(run | facts)
+    write_bug_report(folder, trial.reproductions[0].failure)
 
 
 def _option_lines(experiment: Experiment) -> Iterator[str]:
     """Yields a line of TOML for each option that a reproducer needs, with paths that work in another checkout."""
     defaults = msgspec.to_builtins(Experiment())
     for key, value in msgspec.to_builtins(experiment).items():
-        if value == defaults[key] or key in NOT_IN_REPRODUCER:
+        if (value == defaults[key] and key not in ALWAYS_IN_REPRODUCER) or key in NOT_IN_REPRODUCER:
             continue
         may_be_path = isinstance(value, str) and (OPTIONS[key].is_path or key == "system")
         if may_be_path and Path(value).is_absolute():

@@ -52,7 +52,7 @@ def fault_event(fault: Fault, node: str, evidence: Evidence) -> Claim:
     """Returns what a fault did to one of the nodes that it hit, with its time."""
     others = tuple(each for each in victims(fault) if each != node)
     if fault.effective:
-        text = _effect(fault, node, evidence) + _trigger_event(fault, node, evidence)
+        text = _effect(fault, node, evidence) + trigger_event(fault, node, evidence)
         if others and not links_of(fault):
             text += f", like {plain(join_and(others), 200)}"
     else:
@@ -119,7 +119,7 @@ def _describe_cut(fault: Fault, node: str) -> str:
     return f"was cut off from {peers}{'' if senders == receivers else ', partly in one direction,'}"
 
 
-def _trigger_event(fault: Fault, node: str, evidence: Evidence) -> str:
+def trigger_event(fault: Fault, node: str, evidence: Evidence) -> str:
     """Names the disk call or the log line at which a trigger injected a fault, if one did."""
     report = fault.evidence_on(node)
     if TRIGGERED_BY in fault.details:

@@ -12,10 +12,10 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring import bug_entries as stored_list
-from raftstorm.harness.exploring.bug_entries import bug_entries
+from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of, list_lines
 from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, occurrences_in, waiting_for_reduction
 from raftstorm.harness.exploring.search_page import render_search_page
-from raftstorm.harness.exploring.search_store import SearchSettings, create_search
+from raftstorm.harness.exploring.search_store import SearchSettings, create_search, open_search
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
 from raftstorm.harness.serve.failure_pages import _searched_bugs
@@ -25,6 +25,8 @@ from raftstorm.results.nightly import journal_entry
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision, ShortSchedule
 from raftstorm.results.nightly.reader import NightlyResult
+from raftstorm.results.nightly.text_summary import headings, render_text
+from tests.paths import ROOT
 
 CRASH = {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running"}
 SYMPTOMS = {
@@ -78,8 +80,8 @@ def reduced(name, after, *, source=0, rate=(2, 2), recipe="isolate", strict=Fals
     return Reduction(source=source, failure=failure, schedule=schedule)
 
 
-def attempt(name, source):
-    return Reduction(source=source, failure=finding(name).failure, trials=3)
+def attempt(name, source, after="cut"):
+    return Reduction(source=source, failure=finding(name).failure, trials=3, trigger=class_of(AFTER[after]))
 
 
 def listing(outcomes, reductions=()):
@@ -146,13 +148,15 @@ def test_the_most_reliable_schedule_has_the_highest_rate_and_then_the_most_runs(
     [
         (["crash/cut", "lost/cut"], [], ("lost", 1)),
         (["stale/cut", "lost/cut", "lost/cut"], [], ("lost", 1)),
-        (["lost/cut", "lost/cut", "crash/mixed"], [], ("crash", 2)),
+        (["lost/cut", "lost/cut", "crash/mixed"], [], ("lost", 0)),
+        (["lost/power", "low/power", "stale/mixed", "lost/cut"], [reduced("lost", "power")], ("lost", 3)),
+        (["lost/power/cut"], [attempt("lost", 0, "power")], ("lost", 0)),
         (["lost/cut", "lost/cut", "crash/cut"], [attempt("lost", 0)], ("crash", 2)),
         (["lost/cut", "lost/cut"], [attempt("lost", 0)], ("lost", 1)),
         (["lost/cut"] * 3, [attempt("lost", 0), attempt("lost", 1)], None),
         (["lost/cut", "stale/cut"], [reduced("lost", "cut", stale=1)], None),
         (["lost/cut", "lost/power"], [reduced("lost", "cut")], ("lost", 1)),
-        (["lost/cut", "lost/mixed", "stale/cut"], [reduced("lost", "cut")], ("stale", 2)),
+        (["lost/cut", "lost/mixed", "stale/cut"], [reduced("lost", "cut")], ("lost", 1)),
         (["lost/cut", "stale/cut", "crash/cut"], [reduced("lost", "cut")], ("crash", 2)),
         (["lost/mixed"] * 3, [reduced("lost", "cut"), reduced("lost", "cut", source=1)], None),
         (["lost/cut crash/cut"], [reduced("lost", "cut")], ("crash", 0)),
@@ -166,7 +170,7 @@ def test_what_is_reduced_next(outcomes, reductions, chosen):
 def test_failures_of_one_run_with_the_same_suspect_are_reduced_once():
     run = outcome(0, [finding("crash", "power", episode=3), finding("dead", "power", episode=3)])
     assert len(waiting_for_reduction([run], [])) == 2
-    assert waiting_for_reduction([run], [attempt("dead", 0)]) == []
+    assert waiting_for_reduction([run], [attempt("dead", 0, "power")]) == []
 
 
 def random_journals(seed):
@@ -226,11 +230,15 @@ def test_the_order_of_runs_and_reductions_does_not_matter(seed, tmp_path):
 
 
 def night_of(store, outcomes):
+    return comparison_of(store, outcomes).failures
+
+
+def comparison_of(store, outcomes):
     invalid = journal_entry.Outcome.INVALID
     run = JournalEntry(cell="c", number=0, seed=0, backend="docker", outcome=invalid, tested=Revision(system="it"))
     kept = enumerate(kept_runs(store, outcomes))
     entries = tuple(entry_of(each, msgspec.structs.replace(run, number=number)) for number, each in kept)
-    return compare_results(NightlyResult(Path(), entries), [], ()).failures
+    return compare_results(NightlyResult(Path(), entries), [], ())
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -240,10 +248,15 @@ def test_all_four_views_show_the_stored_entries(seed, tmp_path, monkeypatch):
     entries = bug_entries(store, outcomes, save=True)
     monkeypatch.setattr(stored_list, "list_bugs", lambda *_: pytest.fail("a view has grouped the failures again"))
     expected = [(entry.group.title, entry.trigger, len(entry.seeds), entry.patterns) for entry in entries]
-    titles = [entry.group.title for entry in entries]
+    names = [entry.name for heading in headings_of(entries) for entry in (heading.example, *heading.further)]
 
-    assert all(next(entry.lines(store)).startswith(f"{entry.number}. {entry.group.title}") for entry in entries)
-    assert re.findall(r"<h3>\d+\. (.*), in \d+ runs?</h3>", html.unescape(render_search_page(store))) == titles
+    assert sorted(names) == sorted(entry.name for entry in entries)
+    assert re.findall(r"^  (\d+\. .* runs?)", "\n".join(list_lines(entries, store)), re.M) == names
+    assert re.findall(r"<(?:h3|summary)>(\d+\. .*?)</", html.unescape(render_search_page(store))) == names
+    comparison = comparison_of(store, outcomes)
+    sizes = sorted((heading.title, len(heading.further)) for heading in headings_of(entries))
+    assert sorted((heading.title, len(heading.further)) for heading in headings(comparison)) == sizes
+    assert f"\n{headings(comparison)[0].title}\n" in render_text(NightlyResult(Path(), ()), comparison)
     night = [(each.group.title, each.trigger, each.seen, [*each.patterns]) for each in night_of(store, outcomes)]
     assert sorted(night) == sorted(expected)
     assert [row.entry for row in _searched_bugs(SimpleNamespace(searches=tmp_path))] == entries
@@ -287,3 +300,59 @@ def test_a_stored_name_does_not_lead_out_of_its_search(name, tmp_path):
     store = stored(tmp_path, runs("lost/cut"), [])
     assert store.kept_run("runs/trial-0-seed-0")
     assert store.kept_run(name.format(folder=store.folder)) is None
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_every_heading_gets_a_reduction_before_any_gets_a_second(seed):
+    rng = Random(seed)
+    outcomes = runs(*(f"{rng.choice([*SYMPTOMS])}/{rng.choice([*AFTER])}" for _ in range(12)))
+    waiting, reductions = {each.heading for each in occurrences_in(outcomes)}, []
+    while waiting:
+        chosen = waiting_for_reduction(outcomes, reductions)[0]
+        assert chosen.heading in waiting
+        waiting.remove(chosen.heading)
+        reductions.append(Reduction(source=chosen.outcome.number, failure=chosen.failure, trigger=chosen.key.trigger))
+
+
+def test_a_final_restart_by_power_failure_is_a_power_failure():
+    assert class_of((*AFTER["power"], "final-restart")) == "power failure"
+    assert class_of((*AFTER["mixed"], "final-restart")) == UNKNOWN
+
+
+def test_each_class_of_a_symptom_has_an_example_of_its_own(tmp_path):
+    outcomes = runs("lost/cut/power")
+    store = stored(tmp_path, outcomes, [])
+    assert [entry.group.text for entry in bug_entries(store, outcomes)] == ["lost", ""]
+    anomalies = [{**SYMPTOMS["lost"], "text": name, "details": {"after": AFTER[name]}} for name in ("power", "cut")]
+    (store.run_path(outcomes[0]) / "verdict.json").write_bytes(msgspec.json.encode({"anomalies": anomalies}))
+    assert [entry.group.text for entry in bug_entries(store, outcomes)] == ["cut", "power"]
+
+
+def test_further_symptoms_take_one_line_and_patterns_need_verbose(tmp_path):
+    outcomes = runs("lost/cut", "lost/cut", "stale/kill", "stuck/cut", "crash/power")
+    store = stored(tmp_path, outcomes, [])
+    entries = bug_entries(store, outcomes)
+    assert [line for line in list_lines(entries, store) if "raftstorm replay" not in line] == [
+        "Wrong data after a network or process fault",
+        "  1. lost (set), in 2 of 5 runs: lost",
+        "  2. stale read (register), in 1 of 5 runs",
+        "Crash after a power failure",
+        "  3. crash: nil map, in 1 of 5 runs",
+        "Outage after a network or process fault",
+        "  4. stuck node, in 1 of 5 runs: stuck",
+    ]
+    assert sum("--expected" in line for line in list_lines(entries, store, verbose=True)) == 4
+
+
+EIGHTEEN = ROOT.parent / "shared" / "inputs" / "two-bugs-eighteen-entries"
+
+
+@pytest.mark.skipif(not EIGHTEEN.is_dir(), reason="the recorded search is not part of the repository")
+def test_eighteen_entries_fit_on_a_screen(monkeypatch):
+    store = open_search(EIGHTEEN)
+    monkeypatch.setattr(store, "kept_run", lambda name: EIGHTEEN / name if name else None)
+    entries = bug_entries(store, [*store.journal.read()])
+    lines = [*list_lines(entries, store)]
+    assert len(lines) <= 34  # the summary has six more
+    assert sorted(map(int, re.findall(r"^  (\d+)\. ", "\n".join(lines), re.M))) == [*range(1, 19)]
+    assert len({entry.group.text for entry in entries}) == 18

@@ -102,4 +102,4 @@ def test_a_loss_without_faults_gets_a_warning_or_fails_the_night(monkeypatch, ca
     summary = capsys.readouterr().out
     assert (" after no fault (runs/calm-0-" in summary) == (code == 0)
     assert ("also hides a failure without any fault" in summary) == (code == 0)
-    assert ('to expect it: "set: lost' in summary) == (code == 1)
+    assert ("\nWrong data " in summary) == (code == 1)

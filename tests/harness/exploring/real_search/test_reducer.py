@@ -42,7 +42,7 @@ def runs_with(*findings):
     ]
 
 
-TRIED = Reduction(source=99, failure=lost().failure, trials=1)
+TRIED = Reduction(source=99, failure=lost().failure, trials=1, trigger="network or process fault")
 
 
 @pytest.mark.parametrize(
@@ -52,9 +52,9 @@ TRIED = Reduction(source=99, failure=lost().failure, trials=1)
         pytest.param(90, 0, "set", [], None, id="a third is less than two rounds"),
         pytest.param(1800, 0, "set", [], 300, id="half of the third is reserved"),
         pytest.param(1800, 1100, "set", [], 600, id="nothing is reserved near the end"),
-        pytest.param(1800, 0, "set queue lock bank", [], 200, id="at most three symptoms share the time"),
-        pytest.param(450, 0, "set", [], 100, id="a new symptom takes from the reserve"),
-        pytest.param(450, 0, "set", [TRIED], None, id="an old symptom waits"),
+        pytest.param(1800, 0, "set queue lock bank", [], 300, id="the symptoms of one heading get one portion"),
+        pytest.param(450, 0, "set", [], 100, id="a new heading takes from the reserve"),
+        pytest.param(450, 0, "set", [TRIED], None, id="an old heading waits"),
         pytest.param(inf, 100, "set", [], None, id="too early without a limit"),
         pytest.param(inf, 300, "set", [], 150, id="a third of the time until the reduction ends"),
     ],
@@ -64,6 +64,11 @@ def test_the_time_limit_of_a_reduction(budget_s, now_s, workloads, earlier, seco
     due = reducer.due(runs_with(*map(lost, workloads.split())), OVERHEAD_S)
     assert (due and round(due.seconds)) == seconds
     assert due is None or due.target.failures == [due.occurrence.failure]
+
+
+def test_at_most_three_headings_share_the_time():
+    reducer = Reducer(None, None, None, BatchProgress(now_s=lambda: 0, budget_s=1800), [])
+    assert reducer.due(runs_with(lost(), lost(after=POWER), crash(KILL), crash(POWER)), OVERHEAD_S).seconds == 200
 
 
 @pytest.fixture

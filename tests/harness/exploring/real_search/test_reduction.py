@@ -264,9 +264,9 @@ def test_a_schedule_that_never_fails_again_is_not_kept(tmp_path):
     assert (entry.schedule, entry.trials > 3) == (None, True)
 
 
-def test_a_symptom_that_was_tried_leaves_time_for_a_new_one_until_the_end(tmp_path):
+def test_a_heading_that_was_tried_leaves_time_for_a_new_one_until_the_end(tmp_path):
     search = Search(tmp_path / "search", [FAILED_WRITE._replace(chance=1)], minutes=20)
-    again = data("set", "failed-add", after=(("fault", "power", "power failure"),))
+    again = data("queue", "lost", after=(FAILED_WRITE.after,))
     outcomes = [Outcome(number=99, seed=1, verdict=Verdict.INVALID, findings=(again,))]
     allowed = []
     for now_s, spent_s in ((300, 100), (300, 250), (900, 250)):
@@ -323,4 +323,4 @@ def test_a_failed_restart_gets_a_schedule_although_its_error_is_different_each_t
             return super().with_failures(outcome, trial)
 
     search = Torn(tmp_path / "search", [], minutes=45)
-    assert search.entries[0].schedule.failed == search.entries[0].schedule.runs >= 2
+    assert search.reductions[0].schedule.failed == search.reductions[0].schedule.runs >= 2
