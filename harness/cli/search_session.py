@@ -28,7 +28,8 @@ from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.reduction import Reducer
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
-from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, service_coverage, warnings
+from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
+from raftstorm.harness.exploring.real_search.survey_results import survey_table
 from raftstorm.harness.exploring.real_search.trials import RealTrials, open_trials
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
@@ -41,6 +42,7 @@ from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.survey_table import TITLE, SurveyTable
 
 
 class _Interruption(msgspec.Struct):
@@ -331,6 +333,19 @@ class RealSession(Session):
     def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
         return list_lines(bugs, self.store, verbose=self.verbose)
 
+    def _survey(self) -> SurveyTable | None:
+        totals = self.explorer.totals
+        return survey_table(self.store, [*totals.failures, *(run for run in totals.real if not run.findings)])
+
+    def _verdict_summary(self) -> Iterator[str]:
+        verdict, *details = super()._verdict_summary()
+        survey = self._survey()
+        yield f"{verdict}; {survey.shortfall}" if survey and survey.pending else verdict
+        yield from details
+        if survey:
+            yield f"{TITLE.lower()}:"
+            yield from survey.lines()
+
     def _hints(self) -> Iterator[str]:
         if avoided := avoided_in(self.explorer.totals.real):
             yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
@@ -338,7 +353,6 @@ class RealSession(Session):
             return
         if coverage := add_up(self.explorer.totals.real).coverage():
             yield f"tried: {coverage}"
-            yield from (f"  {plain(line)}" for line in service_coverage(self.explorer.totals.real, self.space))
         if texts := self._warnings():
             more = f" The report has {len(texts) - 1} more." if len(texts) > 1 else ""
             yield f"warning: {texts[0]}{more}"
@@ -393,4 +407,4 @@ class RealSession(Session):
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
         avoided = sorted({label for run in self.explorer.totals.real if run.reach for label in run.reach.avoided})
         facts = {"tested": self.tested, "reached": reached, "avoided": avoided, "warnings": self._warnings()}
-        return super().to_json() | facts
+        return super().to_json() | facts | {"survey": msgspec.to_builtins(self._survey())}

@@ -77,6 +77,8 @@ log = logging.getLogger("raftstorm")
 
 INTERRUPT_GRACE_S: Final = 5.0
 """How long a run that is interrupted after its main phase may take to finish by itself."""
+MIN_MAIN_NS: Final = 5_000_000_000
+"""A search that is out of time still leaves a run this much of its main phase."""
 CONNECTION_SAMPLES_S: Final = (0.5, 4.0, 15.0)
 """The pause before each look at the nodes' open connections."""
 
@@ -275,6 +277,10 @@ class Runner:
     async def _refresh(self) -> None:
         while True:
             self._display.refresh()
+            if self._progress.is_out_of_time and self._coordinator is not None:
+                phase = self._phases[-1]
+                if phase["name"] == "main" and self._clock() - phase["begin"] > MIN_MAIN_NS:
+                    self._coordinator.interpreter.stop()
             await asyncio.sleep(REFRESH_S)
 
     async def _deploy_and_run(self) -> None:

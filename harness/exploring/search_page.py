@@ -18,6 +18,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, item_rows, version_notice
+from raftstorm.harness.exploring.real_search.survey_results import survey_table
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.nightly.bug_report import stored_bug_report
@@ -67,6 +68,7 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         headings=headings_of(bug_entries(store, outcomes)),
         bug_report=lambda run: copy_box("Bug report in Markdown", stored_bug_report(store.kept_run(run))),
         script_policy=SCRIPT_POLICY,
+        survey=survey_table(store, outcomes),
         expected=runs_by_pattern,
         avoided=avoided_in(outcomes),
         warnings=_stored_warnings(store),

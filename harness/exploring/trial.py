@@ -86,6 +86,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """On real nodes, the different circumstances of its anomalies (results/analysis/triggers.py)."""
     episode: int | None = None
     """The position of the episode that is most likely to have caused it."""
+    has_other_suspects: bool = False
     hides_others: bool = msgspec.field(default=False, name="spoils")
     """True if it kept the run from showing other failures."""
 

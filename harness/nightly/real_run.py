@@ -57,6 +57,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.views.survey_table import SurveyTable
 
 POLL_INTERVAL_S: Final = 0.05
 TIMEOUT_MARGIN_S: Final = 900.0
@@ -219,11 +220,20 @@ def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], 
         return RunResult(_entry_without_verdict(run, child), child.lag_ms, outcomes=outcomes, search_page=page)
     try:
         entries = _search_entries(run, search, child, outcomes)
+        entries[0] = msgspec.structs.replace(entries[0], survey=_survey(child))
     except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
         entries = [error_entry(run, f"the search cannot be read: {error}")]
     finally:
         shutil.rmtree(_search_folder(run), ignore_errors=True)
     return RunResult(entries[0], child.lag_ms, outcomes=outcomes, search_page=page, further=tuple(entries[1:]))
+
+
+def _survey(child: ChildResult) -> SurveyTable | None:
+    summary = msgspec.json.decode(child.last_output) if child.exit_code in VERDICT_EXIT_CODES else {}
+    if not summary.get("survey"):
+        return None
+    titles = {bug["number"]: bug["title"] for bug in summary["bugs"]}
+    return msgspec.convert(summary["survey"] | {"titles": titles}, SurveyTable)
 
 
 def _search_folder(run: PlannedRun) -> Path:

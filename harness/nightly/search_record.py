@@ -39,6 +39,10 @@ def save_record(run: PlannedRun, new: tuple[Outcome, ...]) -> None:
     """Adds outcomes to the record, without their failures, which would count against every later version."""
     outcomes = []
     for outcome in (*load_record(run), *new):
+        if outcome.reach:  # each night surveys its own version
+            outcome = msgspec.structs.replace(
+                outcome, reach=msgspec.structs.replace(outcome.reach, cells=(), impossible=())
+            )
         if outcome.verdict is not Verdict.INVALID and outcome.error is None:
             outcomes.append(outcome)
         elif outcome.reach:  # of a failed run, only what it has tried is kept

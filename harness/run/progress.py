@@ -47,6 +47,10 @@ class Progress:
     """Active faults, by id."""
     line_every_s: float = 5.0
     """The interval between progress lines when stderr is not a terminal."""
+    is_building: bool = False
+    """True while images are built or pulled."""
+    is_out_of_time: bool = False
+    """Set by a search, to end the main phase as its time limit would."""
     _samples: list[tuple[float, int]] = field(default_factory=list)
 
     def begin(self, phase: str, seconds: float | None = None) -> None:

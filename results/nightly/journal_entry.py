@@ -17,6 +17,7 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
 from raftstorm.results.analysis.triggers import harshest_class
 from raftstorm.results.storage.recorded_cluster import bundled_backend
+from raftstorm.results.views.survey_table import SurveyTable
 
 BUILD: Final = "build"
 """The checker name under which a system that cannot be built or started is reported."""
@@ -172,6 +173,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     circumstances: tuple[tuple[Failure, str], ...] = ()
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
     found: SearchFinding | None = None
+    survey: SurveyTable | None = None
 
     @property
     def simulated(self) -> bool:

@@ -31,6 +31,7 @@ from raftstorm.results.storage.sanitize import for_terminal, to_json
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views import report
+from raftstorm.results.views.survey_table import TITLE
 
 FORMAT: Final = 1
 STEP_SUMMARY: Final = "GITHUB_STEP_SUMMARY"
@@ -137,8 +138,7 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     _, absent, regressions = text_summary.summary_rows(comparison)
     reproductions = [text_summary.reproduction_row(reproduction) for reproduction in result.reproductions()]
     if rows := text_summary.heading_rows(comparison) + absent + regressions + reproductions:
-        table = [("Status", "What and where", "Result", "Origin"), ("---",) * 4, *rows]
-        blocks.append("\n".join(f"| {' | '.join(map(escape, row))} |" for row in table))
+        blocks.append(_table(("Status", "What and where", "Result", "Origin"), *rows))
     if unmatched := text_summary.unmatched_patterns(comparison):
         blocks.append(escape(unmatched))
     blocks += map(escape, text_summary.covered_circumstances(comparison))
@@ -149,6 +149,10 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
         if heading.further:
             lines = (text_summary.further_symptom(failure, comparison) for failure in heading.further)
             blocks.append("\n".join(f"- {escape(line)}" for line in lines))
+    for name, survey in text_summary.surveys(result).items():
+        grids = [[[shown.text for shown in row] for row in grid] for grid in survey.grids()]
+        blocks += [f"## {escape(name)}", f"{TITLE}:", *(_table(*grid) for grid in grids)]
+        blocks += map(escape, survey.notes())
     if skipped := text_summary.skip_reasons(result):
         items = ("- " + escape(f"{cells}: {reason}") for cells, reason in skipped)
         blocks += ["### Skipped cells", "\n".join(items)]
@@ -156,6 +160,10 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
         items = (f"- {plural(count, 'run')} of {escape(reason)}" for reason, count in reasons)
         blocks += ["### Inconclusive runs", "\n".join(items)]
     return encode(blocks)
+
+
+def _table(header: Sequence[str], *rows: Sequence[str]) -> str:
+    return "\n".join(f"| {' | '.join(map(escape, row))} |" for row in (header, ["---"] * len(header), *rows))
 
 
 def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:

@@ -36,6 +36,7 @@ from raftstorm.results.nightly.versions import (
 )
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.headings import Heading, by_heading
+from raftstorm.results.views.survey_table import TITLE, SurveyTable
 
 # These limits keep the summary within 24 lines, apart from events, searches, and expecting or skipped cells.
 MAX_FAILURES: Final = 8
@@ -89,7 +90,15 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
             lines += _details(heading.example, comparison)
     if any(each.failure for each in result.reproductions()):
         lines.append(f"Details of the expected failures: {portable_path(result.folder / 'index.html')}")
+    for name, survey in surveys(result).items():
+        lines += [f"{name}. {TITLE}:", *survey.lines()]
     return "\n".join(lines)
+
+
+def surveys(result: NightlyResult) -> dict[str, SurveyTable]:
+    """Returns the table of each search cell, by its heading."""
+    by_cell = {f"Search of {plain(run.cell, MAX_WIDTH)}": run.survey for run in result.runs if run.survey}
+    return {f"{name}: {survey.shortfall}" if survey.pending else name: survey for name, survey in by_cell.items()}
 
 
 def _details(failure: CurrentFailure, comparison: Comparison) -> list[str]:

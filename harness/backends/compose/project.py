@@ -16,12 +16,13 @@ from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from graphlib import CycleError, TopologicalSorter
+from itertools import permutations
 from pathlib import PurePosixPath
 
 from raftstorm.harness.backends.compose.application import Stack
 from raftstorm.harness.backends.compose.cli import ALL_PROFILES, default_override, resolve
 from raftstorm.harness.backends.compose.compose_file import ComposeFile, parse_file
-from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, needs, settle_outsiders
+from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, forwards_to, needs, settle_outsiders
 from raftstorm.harness.backends.compose.service_definition import Config, Service, Volume, parse_service
 from raftstorm.harness.backends.compose.software import KNOWN, Tier, identify
 from raftstorm.harness.backends.compose.subnet import Subnet, plan_subnet
@@ -319,8 +320,21 @@ class _NodeChoice:
     def roles(self) -> dict[str, str]:
         """Returns the role of each node. A role in `--services` overrides the inferred one."""
         role_of = {name: role for role, names in self._file.roles.items() for name in names}
+        for names in self._file.roles.values():
+            if len(names) == 2 and any(self._is_pipeline(*pair) for pair in permutations(names)):
+                role_of |= {name: name for name in names}
         role_of |= {name: entry.role for name, entry in self.selectors.items() if entry.role}
         return {name: role_of[name] for name in self.nodes}
+
+    def _is_pipeline(self, entry: str, other: str) -> bool:
+        """Returns True for two servers, such as brokers, of which the first only passes its clients' data on."""
+        services = self._file.services
+        if with_clients := [name for name, selector in self.selectors.items() if selector.clients]:
+            is_only_entry = entry in with_clients and other not in with_clients
+        else:
+            is_only_published = bool(services[entry].published) and not services[other].published
+            is_only_entry = is_only_published and other in needs(services[entry], services)
+        return is_only_entry and forwards_to(services[entry], services[other])
 
 
 def _check_order(path: str, services: Mapping[str, Service]) -> None:

@@ -118,6 +118,14 @@ def are_alike(one: Service, other: Service) -> bool:
     return same_image and software == other_software and program(one) == program(other)
 
 
+def forwards_to(entry: Service, other: Service) -> bool:
+    """Returns True if two services that look alike are stages of a pipeline, given that clients reach only `entry`.
+
+    A replica would be named as one, or would refer to the node that takes the writes."""
+    is_named_as_replica = has_same_name(entry.name, other.name) or not _REPLICA_WORDS.isdisjoint(words(other.name))
+    return not is_named_as_replica and entry.name not in needs(other, {entry.name: entry})
+
+
 def _peer_settings(source: Service, target: Service) -> set[str]:
     """Returns the names of the settings of `source` that list the addresses of `target` and of a third service."""
     lists = {key: set(re.findall(r"([\w.-]+):\d", value)) - source.host_names for key, value in settings(source)}

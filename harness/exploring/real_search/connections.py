@@ -1,29 +1,29 @@
-"""The episodes for a system with several roles: faults in an application's services, and in the calls between them.
+"""The episodes for roles that call other roles or are called, and for the connections between them.
 
-A *dependency* is a role that another role calls, such as a broker. A *worker* is a role that calls others, and that
-clients do not connect to. Most episodes here are a fault from one of the tables, injected with some `FaultTiming`.
-In an episode's steps (schedule.py), a number is a pause in seconds.
+Most are a fault from one of the tables, injected with some `FaultTiming`. In an episode's steps (schedule.py), a number
+is a pause in seconds.
 
-Most known bugs of applications need only the restart of a dependency, or the end of a busy worker. So each episode has
-a *stage*, and the search plays every episode of a stage once before it goes on to the next stage. The episodes of
-other modules are all in LAST_STAGE.
+Most known bugs of a service without replicas need only the restart of what it calls, or its own end while it is busy.
+So each episode has a *stage*. After the survey, the search plays every episode of a stage once before it goes on to the
+next stage. The episodes of a role with replicas, like those of other modules, are all in LAST_STAGE.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.cluster.roles import Has, Role
 from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, TIMERS_S, Row
+from raftstorm.harness.exploring.real_search.reach import Cell
 from raftstorm.harness.exploring.real_search.run_context import RunContext, exact
 from raftstorm.harness.exploring.real_search.schedule import Fault, Heal, Steps
-from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
 
 SERVICES, CONNECTIONS, SILENT_CONNECTIONS, PAIRS = range(4)
-"""The stages, in order. Few applications have a timeout for a silent connection, so that fault comes late."""
+"""The stages, in order. Few services have a timeout for a silent connection, so that fault comes late."""
 TWO_FAULTS: Final = "faults in several services"
 BURST_FACTOR: Final = 5
 SETTLE_S: Final = 1.0
@@ -73,6 +73,10 @@ class RoleFault(NamedTuple):
     fault: Callable[..., Fault]
     """A function of the same roles."""
     timings: tuple[FaultTiming, ...]
+    needs: Has = Has.NOTHING
+    """The properties of the role or the caller."""
+    column: str = ""
+    """The column of the survey's table that shows the result of its last timing."""
 
 
 def _kill(*roles: str) -> Fault:
@@ -105,78 +109,73 @@ def _drop_silently(caller: str, called: str) -> Fault:
     return exact("reset", links=[[caller, called]], silent=True)
 
 
+# fmt: off
 DEPENDENCY_FAULTS: Final = (
-    RoleFault(SERVICES, "kill {}", _kill, (IDLE, UNDER_LOAD)),
-    RoleFault(SERVICES, "shut down {}", _shut_down, (UNDER_LOAD,)),
+    RoleFault(SERVICES, "kill {}", _kill, (IDLE,), Has.CALLERS),
+    # The survey does these two to a single node.
+    RoleFault(SERVICES, "kill {}", _kill, (UNDER_LOAD,), Has.CALLERS | Has.SEVERAL_NODES),
+    RoleFault(SERVICES, "shut down {}", _shut_down, (UNDER_LOAD,), Has.CALLERS | Has.SEVERAL_NODES),
 )
-WORKER_FAULTS: Final = (
-    RoleFault(SERVICES, "kill {}", _kill, (BUSY,)),
-    RoleFault(SERVICES, "shut down {}", _shut_down, (BUSY,)),
-    RoleFault(SERVICES, "kill a child process of {}", _kill_child, (BUSY,)),
+CALLER_FAULTS: Final = (
+    RoleFault(SERVICES, "kill {}", _kill, (BUSY,), Has.DEPENDENCIES),
+    RoleFault(SERVICES, "shut down {}", _shut_down, (BUSY,), Has.DEPENDENCIES),
+    RoleFault(SERVICES, "kill a child process of {}", _kill_child, (BUSY,), Has.DEPENDENCIES | Has.CHILDREN),
 )
 DELIVERY_FAULTS: Final = (
-    RoleFault(CONNECTIONS, "drop the responses of {1} to {0}", _drop_responses, (FOR_LONG,)),
-    RoleFault(CONNECTIONS, "hold a connection from {} to {}", _hold_connection, (FOR_LONG,)),
+    RoleFault(CONNECTIONS, "drop the responses of {1} to {0}", _drop_responses, (FOR_LONG,), column="lost responses"),
+    RoleFault(CONNECTIONS, "hold a connection from {} to {}", _hold_connection, (FOR_LONG,), column="late request"),
 )
 RESET_FAULTS: Final = (
-    RoleFault(CONNECTIONS, "reset the connections from {} to {}", _reset, (IDLE, BUSY)),
-    RoleFault(SILENT_CONNECTIONS, "silently drop the connections from {} to {}", _drop_silently, (IDLE, BUSY)),
+    RoleFault(CONNECTIONS, "reset the connections from {} to {}", _reset, (IDLE, BUSY), column="reset"),
+    RoleFault(SILENT_CONNECTIONS, "silently drop the connections from {} to {}", _drop_silently, (IDLE, BUSY),
+              column="silent drop"),
 )
+# fmt: on
 
 
-def _restart_during_recovery(worker: str, dependency: str, context: RunContext) -> Steps:
-    away = _kill(worker)
-    return [away, SETTLE_S, Heal(away), context.timing.served, *_under_load(_kill(dependency), context)]
+def _restart_during_recovery(caller: str, called: str, context: RunContext) -> Steps:
+    away = _kill(caller)
+    return [away, SETTLE_S, Heal(away), context.timing.served, *_under_load(_kill(called), context)]
 
 
-def _shut_down_during_outage(worker: str, dependency: str, context: RunContext) -> Steps:
-    outage = _kill(dependency)
-    stop = _shut_down(worker)
+def _shut_down_during_outage(caller: str, called: str, context: RunContext) -> Steps:
+    outage = _kill(called)
+    stop = _shut_down(caller)
     return [outage, stop, AWAY_S, Heal(outage), Condition(timeout_s=context.timing.timeout_s), Heal(stop), AFTERMATH_S]
 
 
-def _pair_rows(worker: str, dependency: str) -> Iterator[Row]:
+def _pair_rows(caller: str, called: str) -> Iterator[Row]:
     episodes = {
-        f"kill {dependency} while {worker} works off its backlog": _restart_during_recovery,
-        f"shut down {worker} while {dependency} is down": _shut_down_during_outage,
+        f"kill {called} while {caller} works off its backlog": _restart_during_recovery,
+        f"shut down {caller} while {called} is down": _shut_down_during_outage,
     }
     for name, steps in episodes.items():
-        yield Row(TWO_FAULTS, name, partial(steps, worker, dependency), needs_leader=False, stage=PAIRS)
+        yield Row(TWO_FAULTS, name, partial(steps, caller, called), stage=PAIRS)
 
 
-def connection_rows(context: RunContext, observed: Collection[tuple[str, str]]) -> Iterator[Row]:
-    """Yields the episodes for a system's calls: those in its configuration, and those that runs have `observed`.
-
-    A cluster that is not an application gets only the DELIVERY_FAULTS, and gets them in the last stage."""
-    calls = sorted({*context.space.dependencies, *observed})
+def connection_rows(context: RunContext) -> Iterator[Row]:
+    """Yields the episodes for a system's calls: those in its configuration, and those that runs have observed."""
     has_containers = context.space.plan.backend.provides_servers
-    faults = (*DELIVERY_FAULTS, *RESET_FAULTS) if context.is_application and has_containers else DELIVERY_FAULTS
-    for caller, called in calls:
-        for row in _rows(f"calls from {caller} to {called}", faults, caller, called):
-            yield row if context.is_application else row._replace(stage=LAST_STAGE)
-    if context.is_application:
-        yield from _service_rows(context.space, calls)
+    link_faults = (*DELIVERY_FAULTS, *RESET_FAULTS) if has_containers else DELIVERY_FAULTS
+    for role in context.roles.values():
+        rows = [*_rows("end of a busy service", CALLER_FAULTS, role)]
+        rows += _rows("restart of a dependency", DEPENDENCY_FAULTS, role)
+        for called in role.calls:
+            rows += _rows(f"calls from {role.name} to {called}", link_faults, role, called)
+            rows += _pair_rows(role.name, called)
+        yield from (row._replace(stage=LAST_STAGE) if role.has(Has.REPLICAS) else row for row in rows)
+    if len(context.roles) > 1:
+        yield Row(TWO_FAULTS, "kill all services", partial(_under_load, _kill(*context.roles)), stage=PAIRS)
 
 
-def _service_rows(space: SearchSpace, calls: Sequence[tuple[str, str]]) -> Iterator[Row]:
-    """Yields the episodes that kill or shut down the services of an application."""
-    workers = {caller for caller, _ in calls if caller in space.supporting_roles}
-    dependencies = {called for _, called in calls}
-    for role in space.supporting_roles:
-        if role in workers:
-            yield from _rows("end of a busy worker", WORKER_FAULTS, role)
-        if role in dependencies:
-            yield from _rows("restart of a dependency", DEPENDENCY_FAULTS, role)
-    for caller, called in calls:
-        if caller in workers:
-            yield from _pair_rows(worker=caller, dependency=called)
-    kill_all = _kill(*dict.fromkeys(space.roles.values()))
-    yield Row(TWO_FAULTS, "kill all services", partial(_under_load, kill_all), needs_leader=False, stage=PAIRS)
-
-
-def _rows(family: str, faults: Collection[RoleFault], *roles: str) -> Iterator[Row]:
+def _rows(family: str, faults: Collection[RoleFault], role: Role, *called: str) -> Iterator[Row]:
     for role_fault in faults:
+        if not role.has(role_fault.needs):
+            continue
         for timing in role_fault.timings:
-            name = f"{role_fault.name.format(*roles)} {timing.clause}".strip()
-            steps = partial(timing.steps, role_fault.fault(*roles))
-            yield Row(family, name, steps, needs_leader=False, stage=role_fault.stage)
+            name = f"{role_fault.name.format(role.name, *called)} {timing.clause}".strip()
+            steps = partial(timing.steps, role_fault.fault(role.name, *called))
+            cell = None
+            if role_fault.column and timing is role_fault.timings[-1]:
+                cell = Cell(role.name, role_fault.column, name, called=called[0], is_required=False)
+            yield Row(family, name, steps, stage=role_fault.stage, cell=cell)

@@ -27,8 +27,9 @@ from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, Row, ap
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.log_events import LOG
 from raftstorm.harness.exploring.real_search.run_context import RunContext, single_fault
-from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
+from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.real_search.space import effects_of_kind
+from raftstorm.harness.exploring.real_search.survey import survey_rows
 from raftstorm.harness.exploring.real_search.timing import Observed
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.system import traits
@@ -36,6 +37,7 @@ from raftstorm.harness.plugins.system import traits
 RECENT_RUNS: Final = 30
 """A family is charged only for its time in this many runs, so that each has its turn in a resumed search."""
 MIN_EPISODE_S: Final = 0.3
+MAX_FUTILE_PLAYS: Final = 2
 
 Entry = Row | Composition
 Choices = tuple[str, ...]
@@ -43,7 +45,7 @@ Choices = tuple[str, ...]
 
 class _FamilyRank(NamedTuple):
     stage: int
-    """The lowest stage of its entries. Nearly all have LAST_STAGE. A few rows that find the common bugs of applications
+    """The lowest stage of its entries. Nearly all have LAST_STAGE. A few rows that find the common bugs of services
     have a lower stage until they have been played once."""
     charged_s: float
     """Its time in recent runs. That counts double once all its entries have been played, triple after a second such
@@ -61,7 +63,11 @@ class _EntryRank(NamedTuple):
 
 def _list_entries(context: RunContext, runs: Sequence[Observed], changed_parameters: frozenset[str]) -> list[Entry]:
     """Returns all entries that suit a run, in the order that breaks ties within a family."""
-    rows = applicable_rows(context, _possible_connection_rows(context, runs))
+    plain_rows = survey_rows(context) if context.space.roles else []  # with one role, compositions.py repeats them
+    futile = _futile_names(runs)
+    rows = applicable_rows(context, [*connection_rows(context), *plain_rows])
+    # A trigger that has not fired may yet do so.
+    rows = [row for row in rows if row.name not in futile or any(each.actions for each in row.episode(context).faults)]
     context.rng.shuffle(rows)
     declared_events = [LOG + pattern for pattern in traits(context.space.plan.system).log_events.values()]
     moments = list_moments(runs, changed_parameters, declared_events)
@@ -69,14 +75,11 @@ def _list_entries(context: RunContext, runs: Sequence[Observed], changed_paramet
     return [*strikes, *rows]
 
 
-def _possible_connection_rows(context: RunContext, runs: Sequence[Observed]) -> list[Row]:
-    """Returns the rows of connections.py, without those of an early stage that were played but never took effect.
-
-    For example, a worker may have no child process to kill."""
-    played = [episode for run in runs for episode in run.reach.episodes]
-    futile = {episode.name for episode in played} - {episode.name for episode in played if episode.complete}
-    calls = {pair for run in runs for pair in run.reach.connections}
-    return [row for row in connection_rows(context, calls) if row.name not in futile or row.stage == LAST_STAGE]
+def _futile_names(runs: Sequence[Observed]) -> set[str]:
+    """Returns the episodes that recent runs have played repeatedly, and always without effect."""
+    played = [episode for run in runs[-RECENT_RUNS:] for episode in run.reach.episodes]
+    repeated = {name for name, count in Counter(each.name for each in played).items() if count >= MAX_FUTILE_PLAYS}
+    return repeated - {episode.name for episode in played if episode.complete}
 
 
 class _PlayCounts:
@@ -133,17 +136,26 @@ class Planner:
     def families(self) -> list[str]:
         return [name for name in self._tie_break_order if self._entries_by_family[name]]
 
-    def plan(self, length_s: float, limit_s: float) -> list[Episode]:
-        """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`."""
-        episodes = []
+    def plan(self, length_s: float, limit_s: float, survey: Sequence[Episode] = ()) -> list[Episode]:
+        """Returns episodes that should take about `length_s` together, and each fit into a run of `limit_s`.
+
+        Those of the `survey` come first."""
+        episodes: list[Episode] = []
+        restarts: list[Episode] = []
         interval_s = self._context.space.plan.experiment.nemesis_interval or 0.0
-        while length_s > 0 and (episode := self.choose_episode(limit_s)):
-            self.count(episode)
-            length_s -= interval_s + self._expected_s(episode)
-            episodes.append(episode)
-        if not self._context.is_application:
+        waiting = iter(survey)
+        while length_s > 0 and (episode := next(waiting, None) or self.choose_episode(limit_s)):
+            is_urgent = (
+                episode in survey or self._stage(self._entries_by_family[episode.family][episode.choices]) < LAST_STAGE
+            )
             # Restarts come last, because they would wipe out a wrong state in a server's memory before it shows.
-            episodes.sort(key=self._restarts_servers)
+            if self._restarts_servers(episode) and not is_urgent:
+                restarts.append(episode)
+            else:
+                episodes.append(episode)
+            self.count(episode)
+            length_s -= interval_s + self.expected_s(episode)
+        episodes += restarts
         for position, required in enumerate(self._episodes_for_every_node()):  # they alternate with the other episodes
             episodes.insert(2 * position, required)
         # Each episode but the first begins with the user's interval.
@@ -159,8 +171,7 @@ class Planner:
             entries = self._entries_by_family[family]
             for entry in sorted(entries.values(), key=self._entry_rank):
                 episode = entry.episode(context)
-                ends_in_time = bool(compile_episodes([episode], context.timing.ready, limit_s).faults)
-                if ends_in_time and context.allows(episode):
+                if episode.fits(limit_s) and context.allows(episode):
                     return episode
                 del entries[entry.choices]
         return None
@@ -191,9 +202,9 @@ class Planner:
 
     def count(self, episode: Episode) -> None:
         """Counts an episode that is planned, in this run or in one that has not finished."""
-        self._counts.add_planned(episode, self._expected_s(episode))
+        self._counts.add_planned(episode, self.expected_s(episode))
 
-    def _expected_s(self, episode: Episode) -> float:
+    def expected_s(self, episode: Episode) -> float:
         """Returns an episode's median length so far, or else its pauses plus one outage for each condition."""
         if lengths_s := self._counts.lengths_s_by_name[episode.name]:
             return max(MIN_EPISODE_S, median(lengths_s))

@@ -12,7 +12,7 @@ A `Gap` is used here for any period, in nanoseconds. `main` is the period of the
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Any, Final, NamedTuple
 
@@ -20,9 +20,10 @@ import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
+from raftstorm.checkers.coverage.fault_coverage import Impossible, impossible_faults
 from raftstorm.checkers.crash_points import crash_point_of
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import CHILD, OUTAGES, SILENT
+from raftstorm.checkers.fault_effects import OUTAGES
 from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of
@@ -40,7 +41,6 @@ from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
 from raftstorm.harness.run.driver.conditions import stall_limit_ns
 from raftstorm.harness.run.driver.status_monitor import INTERVAL_S
 from raftstorm.harness.schedules import Script
-from raftstorm.results.analysis.cause.disruptions import links_of
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.store import RunFolder
@@ -49,6 +49,32 @@ from raftstorm.results.storage.untrusted_values import listing, mapping, mapping
 
 LEADER_OUTAGES: Final = ("leader", "isolate-leader")
 """The variants that take only the leader away, and so show how long a failover takes."""
+MOSTLY_STALLED: Final = 0.8
+
+
+class Cell(msgspec.Struct, frozen=True, omit_defaults=True):
+    """A position in the survey's table (survey.py), and the name of the episode that fills it."""
+
+    role: str
+    column: str
+    episode: str
+    called: str = ""
+    """If set, the row is the connection from `role` to this role."""
+    target: str = ""
+    """Which of the role's nodes are hit, if it has several."""
+    is_required: bool = True
+    """False for a deeper episode, without which the survey is still complete."""
+
+    @property
+    def key(self) -> tuple[str, str, str]:
+        return self.role, self.called, self.column
+
+
+class WriteOutage(NamedTuple):
+    """The longest time for which writes were attempted in vain during an episode."""
+
+    seconds: float
+    is_for_whole_fault: bool
 
 
 class Played(msgspec.Struct, frozen=True, array_like=True):
@@ -63,6 +89,8 @@ class Played(msgspec.Struct, frozen=True, array_like=True):
     """Identifies the table entry that it came from."""
     labels: dict[str, int] = {}
     """The labels by which a search can avoid it (avoidance.py)."""
+    outage: WriteOutage | None = None
+    """None if the main phase ended before writes were served after it."""
 
     @property
     def entry_choices(self) -> tuple[str, ...]:
@@ -94,6 +122,7 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The families of episodes that the run could choose from."""
     background: str = ""
     """The name of the run's `Background` (run_context.py)."""
+    has_latency: bool = False
     avoided: tuple[str, ...] = ()
     """The labels of what the run left out, because it leads to a known failure."""
     build: str = ""
@@ -104,8 +133,9 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The roles in which each event occurred, if the cluster has several."""
     connections: tuple[tuple[str, str], ...] = ()
     """The pairs of roles in which the first was seen to have opened a connection to the second."""
-    hits: dict[str, tuple[str, ...]] = {}
-    """The faults that took effect on each role and connection, if the cluster has several roles."""
+    cells: tuple[Cell, ...] = ()
+    """The whole table of the survey, as it was known when the run was planned."""
+    impossible: tuple[Impossible, ...] = ()
     forced: tuple[str, ...] = ()
     """The nodes that ignored a stop signal, and were killed."""
     armed: tuple[tuple[str, str], ...] = ()
@@ -117,16 +147,23 @@ class Reach(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     def stalled_share(self) -> float:
         return self.stalled_s / max(self.seconds, 1.0)
 
+    @property
+    def is_mostly_stalled(self) -> bool:
+        return self.stalled_share > MOSTLY_STALLED
+
 
 class _Throughput:
     """How the cluster served requests during the main phase. A *stall* is an unusually long time without a write."""
 
     def __init__(self, run: RunModel, main: Gap) -> None:
-        self._main = main
+        self.main = main
         self._load_pauses = [Gap(*pause) for pause in load_pauses(run.nemesis)]
         self._operations = [op for op in run.operations if is_within(op.done_ns, [main])]
         served_writes = [op for op in self._operations if is_served(op) and is_write(op)]  # including rejected writes
         self.writes = [op for op in served_writes if op.outcome is EventType.OK]
+        # A delete may succeed while nothing can be stored, above all if its key does not exist.
+        without_deletes = (op for op in self._operations if (op.f, op.invoke.value) != ("write", None))
+        self._attempts = sorted(filter(is_write, without_deletes), key=lambda op: op.done_ns)
         self._stalls = _stalls([main.begin, *sorted(op.done_ns for op in served_writes), main.end])
 
     def stalled_ns(self) -> int:
@@ -136,13 +173,31 @@ class _Throughput:
 
     def served_per_s(self) -> float:
         outside_stalls = [op for op in self._operations if not is_within(op.done_ns, self._stalls)]
-        serving_ns = max(self._main.length - self.stalled_ns(), NS)
+        serving_ns = max(self.main.length - self.stalled_ns(), NS)
         return round(len(outside_stalls) * NS / serving_ns, 1)
 
     def latencies_outside_ns(self, faults: Sequence[Fault]) -> list[int]:
         """Returns the latencies of the writes that were acknowledged while no fault was active, shortest first."""
-        active = [Gap(*fault.surely_ns(self._main.end)) for fault in faults]
+        active = [Gap(*fault.surely_ns(self.main.end)) for fault in faults]
         return sorted(op.done_ns - op.invoke.time for op in self.writes if not is_within(op.done_ns, active))
+
+    def outage(self, episode: Gap, last_fault: Fault) -> WriteOutage | None:
+        """Counts only the time in which a write was waiting or had failed, since a light load has gaps of its own."""
+        active = Gap(*last_fault.surely_ns(self.main.end))
+        waits = []
+        served_ns, waiting_since_ns = episode.begin, self.main.end
+        for op in self._attempts:
+            if is_within(op.done_ns, [episode]):
+                waiting_since_ns = min(waiting_since_ns, max(op.invoke.time, served_ns))
+                if is_served(op):
+                    waits.append(Gap(waiting_since_ns, op.done_ns))
+                    served_ns, waiting_since_ns = op.done_ns, self.main.end
+        if served_ns <= active.end:
+            return None
+        longest = max(waits, key=lambda wait: wait.length)
+        meanwhile = [op for op in self._attempts if is_within(op.invoke.time, [active]) and op.done_ns < active.end]
+        is_for_whole_fault = longest.begin < active.end <= longest.end and not any(map(is_served, meanwhile))
+        return WriteOutage(_seconds(longest.length), is_for_whole_fault)
 
     def election_period(self, polled_ns: int) -> Gap:
         """Returns the stall that an election ended, or else the interval before the poll that saw the new leader."""
@@ -178,7 +233,7 @@ def measure(
         seconds=_seconds(main.length),
         elections=len(elections),
         followers=_followers(run),
-        episodes=tuple(_played(script, episodes, run.faults, main)),
+        episodes=tuple(_played(script, episodes, run.faults, throughput)),
         build=_build(run),
         **_timing_fields(throughput, failovers, faults, main),
         **_event_fields(folder, run, faults, elections, main),
@@ -218,7 +273,7 @@ def _fault_fields(run: RunModel, faults: Sequence[Fault]) -> dict[str, Any]:
     connections = convert(listing(run.run.get("connections")), list[tuple[str, str]])
     return {
         "connections": tuple(connections),
-        "hits": _hits(faults, run.roles, connections),
+        "impossible": tuple(impossible_faults(run.nemesis)),
         "forced": tuple(node for fault in faults for node in _forced_nodes(fault)),
         "armed": tuple(pair for trigger in triggers for pair in awaited_by(trigger.details)),
         "interrupted": tuple(pair for trigger in triggers for pair in _fired(trigger)),
@@ -227,41 +282,6 @@ def _fault_fields(run: RunModel, faults: Sequence[Fault]) -> dict[str, Any]:
 
 def _forced_nodes(fault: Fault) -> list[str]:
     return [node for node in fault.names("targets") if fault.evidence_on(node).get(FORCED)]
-
-
-def _hits(
-    faults: Iterable[Fault], roles: Mapping[str, str], connections: Collection[tuple[str, str]]
-) -> dict[str, tuple[str, ...]]:
-    """Returns the names of the faults on each role and connection, if the cluster has several roles."""
-    if len(set(roles.values())) < 2:
-        return {}
-    hits: defaultdict[str, set[str]] = defaultdict(set)
-    for fault in faults:
-        if not fault.is_idle:
-            for place in _places_hit(fault, roles, connections):
-                hits[place].add(_fault_name(fault))
-    return {place: tuple(sorted(names)) for place, names in hits.items()}
-
-
-def _places_hit(fault: Fault, roles: Mapping[str, str], connections: Collection[tuple[str, str]]) -> list[str]:
-    """Returns the connections that a fault on links has hit, or for any other fault, the roles of its targets."""
-    places = []
-    for source, target in links_of(fault):
-        caller, called = roles.get(source, source), roles.get(target, target)
-        if (called, caller) in connections and (caller, called) not in connections:  # the link carries responses
-            caller, called = called, caller
-        places.append(connection_name(caller, called))
-    return places or [roles.get(node, node) for node in fault.names("targets")]
-
-
-def connection_name(caller: str, called: str) -> str:
-    return f"{caller} to {called}"
-
-
-def _fault_name(fault: Fault) -> str:
-    if fault.details.get(CHILD):
-        return "child kill"
-    return "silent drop" if fault.details.get(SILENT) else fault.kind
 
 
 def _event_roles(timed_events: Iterable[TimedEvent], roles: Mapping[str, str]) -> dict[str, tuple[str, ...]]:
@@ -299,24 +319,28 @@ def faults_by_episode(script: Script) -> list[EpisodeFaults]:
     return episodes
 
 
-def _played(script: Script, planned: Sequence[Episode], faults: Sequence[Fault], main: Gap) -> Iterator[Played]:
+def _played(
+    script: Script, planned: Sequence[Episode], faults: Sequence[Fault], throughput: _Throughput
+) -> Iterator[Played]:
     """Yields the episodes that began. The run may have ended before the last ones."""
-    planned_by_name = {episode.name: episode for episode in planned}
+    remaining = iter(planned)  # the script has them in this order, without those that did not fit
     # The retries of the fault f3 have the ids f3.2, f3.3 and so on. An idle fault has met no traffic.
-    effective_ids = {fault.id.partition(".")[0] for fault in faults if fault.effective and not fault.is_idle}
+    effective = {fault.id.partition(".")[0]: fault for fault in faults if fault.effective and not fault.is_idle}
     scripted = faults_by_episode(script)
-    for (name, fault_ids), seconds in zip(scripted, _durations_s(scripted, faults, main), strict=False):
-        episode = planned_by_name[name]
-        is_complete = effective_ids.issuperset(fault_ids)
-        yield Played(episode.family, name, seconds, is_complete, episode.choices, blamed_labels_of(episode))
+    for (name, fault_ids), period in zip(scripted, _periods(scripted, faults, throughput.main), strict=False):
+        episode = next(episode for episode in remaining if episode.name == name)
+        is_complete = all(each in effective and not effective[each].deviation for each in fault_ids)
+        outage = throughput.outage(period, effective[fault_ids[-1]]) if is_complete else None
+        seconds, labels = _seconds(max(0, period.length)), blamed_labels_of(episode)
+        yield Played(episode.family, name, seconds, is_complete, episode.choices, labels, outage)
 
 
-def _durations_s(episodes: Sequence[EpisodeFaults], faults: Sequence[Fault], main: Gap) -> list[float]:
+def _periods(episodes: Sequence[EpisodeFaults], faults: Sequence[Fault], main: Gap) -> list[Gap]:
     """Returns the time from the start of each episode until the next began, or the main phase ended."""
     requested_ns = {fault.id: fault.requested_ns for fault in faults}
     first_faults = [episode.fault_ids[0] for episode in episodes]
     starts_ns = [requested_ns[fault_id] for fault_id in first_faults if fault_id in requested_ns]
-    return [_seconds(max(0, end_ns - begin_ns)) for begin_ns, end_ns in pairwise([*starts_ns, main.end])]
+    return [Gap(*times_ns) for times_ns in pairwise([*starts_ns, main.end])]
 
 
 def _election_times_ns(run: RunModel, main: Gap) -> list[int]:

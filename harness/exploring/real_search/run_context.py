@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
-from itertools import permutations
+from functools import cached_property
+from itertools import permutations, product
 from math import inf
 from random import Random
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.cluster.roles import Has, Role, describe_roles
+from raftstorm.checkers.coverage.fault_coverage import Impossible
+from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.harness.exploring.real_search.avoidance import labels_of, labels_of_fault
 from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Steps
 from raftstorm.harness.exploring.real_search.space import SearchSpace, role_of_variant
-from raftstorm.harness.exploring.real_search.timing import MAX_WRITING_S, Timing
+from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, MAX_WRITING_S, Timing
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.nemesis.targets import LEADER, without_leader
+from raftstorm.harness.plugins.fault import IN_ROLE
 
 UNLIMITED_RATE: Final = 1000.0
 LIGHT_RATE: Final = 30.0
@@ -30,6 +37,7 @@ FAILOVER_IN_LATENCIES: Final = 15
 ARMING_S: Final = 0.2
 """A trigger needs about this long until it watches every node."""
 BRIEF_S: Final = 0.05
+_QUORUM_WORDS: Final = re.compile("majorit|minority")
 
 
 ISOLATE_LEADER: Final = Fault("partition", "isolate-leader")
@@ -68,6 +76,8 @@ class Background(NamedTuple):
     """On slow links, a fault can fall between a request and its reply."""
     full_rate: float = 0.0
     """The rate that saturates the cluster. It is 0 if the user has chosen a rate."""
+    latency_share: float = 1.0
+    """The links get this share of the usual latency."""
 
     @property
     def rate(self) -> float:
@@ -92,28 +102,79 @@ class Background(NamedTuple):
 
 @dataclass(frozen=True)
 class RunContext:
-    """What is known about a run while its episodes are built."""
+    """What is known about a run while its episodes are built, from the point of view of one `role`."""
 
     space: SearchSpace
     timing: Timing
     replicas: Sequence[str]
+    """The nodes of the roles with clients."""
     rng: Random
     background: Background = Background()  # noqa: RUF009 - it is immutable
     avoided: frozenset[str] = frozenset()
     """The run has no episode with one of these labels (avoidance.py)."""
+    connections: frozenset[tuple[str, str]] = frozenset()
+    """The pairs of roles in which the first has been seen to call the second."""
+    impossible: frozenset[Impossible] = frozenset()
+    focus: Role | None = None
+
+    @cached_property
+    def roles(self) -> dict[str, Role]:
+        topology = self.space.stored_topology
+        if not self.space.roles:  # the search may have chosen another number of nodes
+            topology = [topology[0] | {"name": name, "clients": True} for name in self.replicas]
+        childless = {each.target for each in self.impossible if each.obstacle is Obstacle.NO_CHILD}
+        return describe_roles(
+            topology,
+            self.connections,
+            has_polled_leader=self.timing.followers > 0 and len(self.replicas) > 1,
+            childless={node["role"] for node in topology if node["name"] in childless},
+        )
+
+    @property
+    def role(self) -> Role:
+        """The role that an episode is built for. By default, it is the one with clients."""
+        return self.focus or next(role for role in self.roles.values() if role.has(Has.CLIENTS))
+
+    def in_role(self, role: Role | None) -> RunContext:
+        return replace(self, focus=role)
+
+    @property
+    def nodes(self) -> Sequence[str]:
+        """The role's nodes. Roles with clients that share a leader count as one."""
+        return self.replicas if self.role.has(Has.CLIENTS | Has.LEADER) else self.role.nodes
+
+    def _scoped(self, name: str) -> str:
+        return name if self.role.has(Has.CLIENTS) else f"{name}{IN_ROLE}{self.role.name}"
+
+    @property
+    def leader(self) -> str:
+        """The name by which a fault targets the role's leader."""
+        return self._scoped(LEADER)
 
     @property
     def followers(self) -> list[str]:
-        """The names "follower-1" and so on, by which a fault targets followers. A system without a leader has none."""
-        count = min(self.timing.followers, len(self.replicas) - 1)
-        if count and self.space.resizable:  # the measured runs may have had fewer nodes
-            count = len(self.replicas) - 1
-        return [f"follower-{number}" for number in range(1, count + 1)]
+        """The names "follower-1" and so on, by which a fault targets followers. A role without a leader has none."""
+        count = len(self.nodes) - 1 if self.role.has(Has.LEADER) else 0
+        if self.role.has(Has.CLIENTS) and not self.space.resizable:  # a replication group may be smaller than the role
+            count = min(count, self.timing.followers)
+        return [self._scoped(f"follower-{number}") for number in range(1, count + 1)]
 
-    @property
-    def is_application(self) -> bool:
-        """True if the replicas are front ends that keep their data in other services, and have no leader."""
-        return self.space.keeps_data_elsewhere and not self.followers
+    def variant(self, kind: str, name: str) -> Fault:
+        """Returns a variant of a kind of fault, limited to the role."""
+        in_role = f"{name}{IN_ROLE}{self.role.name}"  # the pool has this if `--nemesis` names the role
+        is_named = kind in self.space.kinds and in_role in self.space.kinds[kind].variants
+        return Fault(kind, in_role if is_named else self._scoped(name))
+
+    def leader_outage(self, kind: str = ISOLATE_LEADER.kind) -> Fault:
+        return self.variant(kind, "isolate-leader" if kind == ISOLATE_LEADER.kind else LEADER)
+
+    def failover(self, timeout_s: float = CALIBRATION_S[0]) -> Steps:
+        """Returns the steps that wait until the role's leader has been replaced.
+
+        No poll sees the leader of a role without clients, so the fault then lasts until writes are served again."""
+        if self.role.has(Has.CLIENTS):
+            return [self.timing.failed_over]
+        return [self.timing.outage_s, replace(self.timing.served, timeout_s=timeout_s)]
 
     @property
     def rate(self) -> float:
@@ -130,8 +191,8 @@ class RunContext:
         return replace(self, timing=replace(self.timing, writes_per_s=writes_per_s), background=background)
 
     def any_follower(self) -> str:
-        """Returns a random follower, or any replica of a system that has no leader."""
-        return self.rng.choice(self.followers or self.replicas)
+        """Returns a random follower, or any node of a role that has no leader."""
+        return self.rng.choice(self.followers or self.nodes)
 
     def any_outage(self, node: str, kinds: Sequence[str] = ("partition", "pause", "kill", "power")) -> Fault:
         """Returns a fault that takes a node away, of one of the first two `kinds` that the search may use."""
@@ -150,14 +211,34 @@ class RunContext:
 
     @property
     def latency(self) -> Fault:
-        """The fault that slows all links between the replicas."""
+        """The fault that slows the links between the replicas of each role."""
         shortest_s, longest_s = LATENCY_S
         delay_s = min(max(shortest_s, self.timing.failover_s / FAILOVER_IN_LATENCIES), longest_s)
-        links = [list(pair) for pair in permutations(self.replicas, 2)]
-        return exact("packets", links=links, delay_s=round(delay_s, 3))
+        groups = dict.fromkeys(tuple(self.in_role(r).nodes) for r in self.roles.values() if r.has(Has.REPLICAS))
+        links = [list(pair) for nodes in groups for pair in permutations(nodes, 2)]
+        return exact("packets", links=links, delay_s=round(delay_s * self.background.latency_share, 3))
 
     def allows(self, episode: Episode) -> bool:
+        if self.impossible and any(map(self._cannot_work, episode.faults)):
+            return False
         return self.space.allows(episode, self.replicas) and self.avoided.isdisjoint(labels_of(episode))
+
+    def _cannot_work(self, fault: Fault) -> bool:
+        """Returns True if earlier runs have found this kind of fault impossible on all its targets."""
+
+        def nodes_of(name: str) -> Sequence[str]:
+            return self.space.nodes_of(role_of_variant(name) or name) or [name]
+
+        details = fault.details or {}
+        targets = [node for name in details.get("nodes", ()) for node in nodes_of(name)]
+        if fault.variant:
+            targets += self.space.nodes_of(role_of_variant(fault.variant)) or self.replicas
+        for caller, called in details.get("links", ()):
+            if (caller, called) not in self.connections:  # otherwise there are connections at other times
+                targets += map("->".join, product(nodes_of(caller), nodes_of(called)))
+        of_kind = [each for each in self.impossible if each.kind == fault.kind]
+        blocked = {each.target for each in of_kind if each.obstacle is not Obstacle.NO_CHILD}  # see `roles` for that
+        return bool(targets) and blocked.issuperset(targets)
 
 
 def single_fault(kind: str, context: RunContext, role: str | None = None) -> Steps:
@@ -177,7 +258,15 @@ def single_fault(kind: str, context: RunContext, role: str | None = None) -> Ste
 def _choose_variant(kind: str, context: RunContext, role: str | None) -> str:
     variants = context.space.kinds[kind].variants
     names = [name for name in variants if role is None or role_of_variant(name) == role]
-    nodes = context.space.nodes_of(role) if role else context.replicas
-    if with_enough_nodes := [name for name in names if variants[name].min_nodes <= len(nodes)]:
-        names = with_enough_nodes
+    names = [name for name in names if _suits_its_role(name, variants[name].min_nodes, context)] or names
     return context.rng.choices(names, weights=[variants[name].weight for name in names])[0]
+
+
+def _suits_its_role(variant: str, min_nodes: int, context: RunContext) -> bool:
+    name, _, role_name = variant.partition(IN_ROLE)
+    role = context.roles[role_name] if role_name else context.role
+    if without_leader(name) != name and not role.has(Has.LEADER):
+        return False
+    if _QUORUM_WORDS.search(name) and not role.has(Has.REPLICAS):
+        return False
+    return min_nodes <= len(role.nodes if role_name else context.replicas)

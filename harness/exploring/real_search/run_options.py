@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from random import Random
 from typing import Any, Final, TypeVar
 
+from raftstorm.checkers.cluster.roles import Has
 from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.harness import plugins
 from raftstorm.harness.exploring.real_search.avoidance import workload_label
@@ -18,6 +19,7 @@ from raftstorm.harness.exploring.real_search.run_context import LIGHT_RATE, TRIC
 from raftstorm.harness.exploring.real_search.schedule import Episode
 from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind
 from raftstorm.harness.exploring.real_search.timing import Timing
+from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.load_shapes import BURSTS, DELETES, REREADS, supported_load_shapes
 from raftstorm.harness.run.driver.coordinator import LEADER_AFTER_HEAL_S
@@ -54,6 +56,10 @@ BACKGROUNDS: Final = (
     Background(TRICKLE_RATE),
     Background(LIGHT_RATE, is_idle=True, has_latency=True),
 )
+SURVEY_BACKGROUND: Final = Background(MIN_RATE)
+"""The survey measures gaps between writes, so it needs a steady load on fast links."""
+LATENCY_SHARES: Final = (1.0, 0.25, 0.0)
+"""After each run that latency has kept from serving, later runs get the next share of it."""
 USUAL_SHAPES: Final = (REREADS, DELETES)
 """These load shapes only add operations, so they hide nothing. A run has at most one extra shape."""
 NO_EXTRA_SHAPE: Final = "no extra shape"
@@ -84,8 +90,6 @@ def choose_load(space: SearchSpace, number: int, timing: Timing, rng: Random) ->
     # Requests beyond what the cluster serves only keep the harness from injecting its faults on time.
     useful_rate = min(choices["rate"], 2 * timing.served_per_s)
     choices["rate"] = max(MIN_RATE, round(useful_rate, -1))
-    if space.keeps_data_elsewhere and space.plan.experiment.read_mode == "eventual":
-        choices["rate"] = MIN_RATE  # a front end accepts far more than its workers can do
 
     is_busy = timing.latency_s > BUSY_LATENCY_S
     if is_busy:
@@ -113,15 +117,26 @@ def _call_timeout_s(timing: Timing, factor: int) -> float:
     return round(factor * base_s, 2)
 
 
-def choose_background(context: RunContext, number: int, full_rate: float | None) -> Background:
-    """Returns the load and the latency for all episodes of a run. `full_rate` is None if the user has set the rate."""
+def bearable_rate(context: RunContext, rate: float, finished: Sequence[Outcome]) -> float:
+    """Lowers a rate to what the system can bear: half of any under which it was slow, and mostly served nothing."""
+    hands_work_on = context.role.has(Has.DEPENDENCIES) or not context.role.has(Has.DATA)
+    if hands_work_on and context.space.plan.experiment.read_mode == "eventual":
+        rate = MIN_RATE  # a front end accepts far more than its workers can do
+    for run in finished:
+        if run.reach and run.reach.is_mostly_stalled and not (run.reach.has_latency or run.findings or run.expected):
+            is_slow = run.reach.latency_s is None or run.reach.latency_s > BUSY_LATENCY_S
+            if is_slow and "rate" in run.choices:
+                rate = min(rate, max(TRICKLE_RATE, run.choices["rate"] / 2))
+    return rate
+
+
+def choose_background(context: RunContext, number: int, finished: Sequence[Outcome]) -> Background:
+    """Returns the load and the latency for all episodes of a run."""
     background = _in_turn(BACKGROUNDS, number)
-    slow_links = Episode(family="", name="", steps=[context.latency])
-    if context.is_application or not context.allows(slow_links):
-        background = background._replace(has_latency=False)
-    if full_rate is None:
-        return Background(has_latency=background.has_latency)
-    return background._replace(full_rate=full_rate)
+    starved = sum(run.reach.has_latency and run.reach.is_mostly_stalled for run in finished if run.reach)
+    share = LATENCY_SHARES[min(starved, len(LATENCY_SHARES) - 1)]
+    may_slow_links = share > 0 and context.allows(Episode(family="", name="", steps=[context.latency]))
+    return background._replace(has_latency=background.has_latency and may_slow_links, latency_share=share)
 
 
 def background_options(context: RunContext) -> dict[str, Any]:

@@ -2,11 +2,11 @@
 
 1. Choose the servers' settings, the load, and the *background*, such as a light load or slow links (run_options.py).
 2. Decide whether the run avoids the episodes that lead to known failures.
-3. Choose the episodes (planner.py) and the time limit.
+3. Choose the time limit and the episodes: what is left of the survey (survey.py), and then others (planner.py).
 4. Choose the workloads that have run least with such episodes.
 
-The first run or two are a *calibration*, which only measures how long a failover takes. It has full load and fast
-links, and avoids nothing. An application has no failover, and so has ordinary episodes and backgrounds from the start.
+If the nodes with clients may have a leader, the first run or two are a *calibration*, which measures how long a
+failover takes. It has full load and fast links, and avoids nothing.
 """
 
 from __future__ import annotations
@@ -20,14 +20,19 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.exploring.real_search import run_options
 from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY
 from raftstorm.harness.exploring.real_search.compositions import compositions
+from raftstorm.harness.exploring.real_search.connections import connection_rows
 from raftstorm.harness.exploring.real_search.episodes import FAILOVER
-from raftstorm.harness.exploring.real_search.planner import Planner
+from raftstorm.harness.exploring.real_search.planner import RECENT_RUNS, Planner
+from raftstorm.harness.exploring.real_search.reach import Cell
 from raftstorm.harness.exploring.real_search.run_context import RunContext
 from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
 from raftstorm.harness.exploring.real_search.space import SearchSpace
+from raftstorm.harness.exploring.real_search.survey import survey_rows
+from raftstorm.harness.exploring.real_search.survey_results import SurveyResults
 from raftstorm.harness.exploring.real_search.timing import (
     CALIBRATION_S,
     Timing,
@@ -49,8 +54,8 @@ FAILOVERS_PER_RUN: Final = 15
 """A run is planned to last as long as this many failovers, within LENGTH_S. Its schedule ends it."""
 EARLY_RUNS: Final = 4
 """These runs are short and simple, so that they report a shallow bug soon."""
-LENGTH_IN_OVERHEADS: Final = 5
-"""A later run lasts at least this many times as long as its start and its end take."""
+LENGTH_IN_OVERHEADS: Final = (2, 5)
+"""An early and a later run last at least this many times as long as their start and their end take."""
 LIMIT_IN_LENGTHS: Final = 1.5
 """A run whose episodes are slower than expected ends after this many times its planned length."""
 MIN_LENGTH_S: Final = 5.0
@@ -83,13 +88,16 @@ class NextRun:
         """`services` are the nodes of a compose file, if an earlier run has identified them."""
         unrestricted, choices = self._choose_options(services, stream(seed, "search"))
         context, planner = self._create_planner(unrestricted, setting_names(choices["param"]))
+        survey = self._pending_survey(unrestricted, self.running)  # it avoids nothing, since it plays each fault once
 
-        if calibration := self._calibration_episodes(context):
-            episodes, limit_s = calibration
-            choices |= {"time-limit": limit_s} | self._unless_given({"final-restart": False})
+        if calibration := self._calibration_episodes(context, planner):
+            unrestricted, episodes, limit_s = calibration
+            choices |= {"time-limit": limit_s}
         else:
-            episodes, limit_s = self._ordinary_episodes(planner, context.timing)
+            episodes, limit_s = self._ordinary_episodes(planner, context.timing, survey)
             choices |= self._unless_given({"time-limit": limit_s})
+        if calibration or survey:  # the survey restarts every role itself, and its failures need no further suspect
+            choices |= self._unless_given({"final-restart": False})
         script = self._compile(episodes, context, limit_s)
 
         choices |= self._workloads_and_shapes(episodes, context)
@@ -104,8 +112,24 @@ class NextRun:
             planner.families,
             calibrates=not self._is_calibrated,
             background=context.background.name,
+            has_latency=context.background.has_latency,
             avoided=tuple(sorted(context.avoided)),
+            cells=_cells(unrestricted),
         )
+
+    def is_surveying(self) -> bool:
+        """Returns True until the survey is complete, or the runs fail before they can play an episode."""
+        runs = observed(self.finished)
+        if runs and not runs[-1].reach.episodes:
+            return False
+        return bool(self._pending_survey(self._context(estimate_timing(runs, ()), {}, Random(0))))
+
+    def _pending_survey(self, context: RunContext, running: Sequence[RealTrial] = ()) -> list[Episode]:
+        results = SurveyResults(self.finished)
+        planned = {episode.name for trial in running for episode in trial.episodes}
+        episodes = [row.episode(context) for row in survey_rows(context) if row.cell and results.is_pending(row.cell)]
+        limit_s = self.space.options.get("time-limit") or max(LENGTH_S)
+        return [episode for episode in episodes if episode.name not in planned and episode.fits(limit_s)]
 
     def _choose_options(self, services: Sequence[str], rng: Random) -> tuple[RunContext, dict[str, Any]]:
         """Returns the context for a run's episodes, and the choices that do not depend on the episodes."""
@@ -114,17 +138,31 @@ class NextRun:
         timing = estimate_timing(observed(self.finished), setting_names(choices["param"]))
         choices |= self._unless_given(run_options.choose_load(self.space, self.number, timing, rng))
         choices |= self._unless_given(run_options.choose_limits(self.space, self.number, timing, rng))
-        context = RunContext(self.space, timing, self._replicas(choices), rng)
-        if self._is_calibrated or context.is_application:  # a failover is measured under full load on fast links
-            context = context.with_background(run_options.choose_background(context, self.number, choices.get("rate")))
+        context = self._context(timing, choices, rng)
+        if "rate" in choices:
+            choices["rate"] = run_options.bearable_rate(context, choices["rate"], self.finished[-RECENT_RUNS:])
+        if self._is_calibrated or not _may_have_polled_leader(context):  # a calibration needs full load on fast links
+            background = run_options.choose_background(context, self.number, self.finished[-RECENT_RUNS:])
+            if self._pending_survey(context, self.running):
+                background = run_options.SURVEY_BACKGROUND
+            full_rate = choices.get("rate", 0.0)  # a rate that the user has set is neither limited nor paused
+            background = background._replace(full_rate=full_rate, is_idle=background.is_idle and full_rate > 0)
+            context = context.with_background(background)
             choices |= self._unless_given(run_options.background_options(context))
         return context, choices
 
-    def _replicas(self, choices: Mapping[str, Any]) -> list[str]:
-        if "nodes" in choices:
-            return numbered_nodes(choices["nodes"])
+    def _context(self, timing: Timing, choices: Mapping[str, Any], rng: Random) -> RunContext:
         topology = self.space.plan.topology
-        return [name for name in topology.names if name not in topology.supporting_nodes]
+        replicas = [name for name in topology.names if name not in topology.supporting_nodes]
+        runs = [run.reach for run in observed(self.finished)]
+        return RunContext(
+            self.space,
+            timing,
+            numbered_nodes(choices["nodes"]) if "nodes" in choices else replicas,
+            rng,
+            connections=frozenset(pair for run in runs for pair in run.connections),
+            impossible=frozenset(each for run in runs for each in run.impossible),
+        )
 
     def _create_planner(self, context: RunContext, changed_parameters: frozenset[str]) -> tuple[RunContext, Planner]:
         """Returns a planner and its context. Most runs avoid known failures, unless that leaves no episode."""
@@ -138,10 +176,12 @@ class NextRun:
                 return restricted, planner
         return context, Planner(context, runs, changed_parameters, is_early=is_early)
 
-    def _calibration_episodes(self, context: RunContext) -> tuple[list[Episode], float] | None:
-        """Returns failovers and a time limit, or None if the search need not or may not cause a failover."""
+    def _calibration_episodes(
+        self, context: RunContext, planner: Planner
+    ) -> tuple[RunContext, list[Episode], float] | None:
+        """Returns a context that assumes a leader, episodes and a time limit, if a failover is to be measured."""
         wait_s = calibration_s(observed(self.finished))  # how long to wait for a new leader
-        if wait_s is None or context.is_application:
+        if wait_s is None or not _may_have_polled_leader(context):
             return None
         timing = replace(context.timing, timeout_s=wait_s, followers=len(context.replicas) - 1)
         context = replace(context, timing=timing)
@@ -150,26 +190,33 @@ class NextRun:
         allowed = [episode for episode in failovers if context.allows(episode)]
         if not allowed:
             return None
-        # The first calibration run begins by isolating the leader. The second begins with the next failover in the
-        # list, a kill, because some systems fail over only once the leader's process is gone.
+        # The first calibration run is the survey, which begins by isolating the leader. The second begins with the
+        # next failover in the list, a kill, because some systems fail over only once the leader's process is gone.
         start = CALIBRATION_S.index(wait_s)
-        return list(islice(cycle(allowed), start, start + CALIBRATION_EPISODES)), wait_s + 10.0
+        episodes = [] if start else self._pending_survey(context)
+        episodes += islice(cycle(allowed), start + len(episodes), start + CALIBRATION_EPISODES)
+        length_s = min(LIMIT_IN_LENGTHS * sum(map(planner.expected_s, episodes)), max(LENGTH_S))
+        return context, episodes, round(wait_s + length_s, 1)
 
-    def _ordinary_episodes(self, planner: Planner, timing: Timing) -> tuple[list[Episode], float]:
+    def _ordinary_episodes(
+        self, planner: Planner, timing: Timing, survey: Sequence[Episode]
+    ) -> tuple[list[Episode], float]:
         """Returns the episodes of a run, and its time limit."""
         for trial in self.running:
             for episode in trial.episodes:
                 planner.count(episode)
         if limit_s := self.space.options.get("time-limit"):
-            return planner.plan(limit_s, limit_s), limit_s
+            return planner.plan(limit_s, limit_s, survey), limit_s
         available_s = max(MIN_LENGTH_S, self.time_left_s() - self.overhead_s)
-        wanted_s = FAILOVERS_PER_RUN * timing.failover_s
-        if self.number >= EARLY_RUNS:
-            wanted_s = max(wanted_s, LENGTH_IN_OVERHEADS * self.overhead_s)
+        early, later = LENGTH_IN_OVERHEADS
+        overheads_s = self.overhead_s * (early if self.number < EARLY_RUNS else later)
+        wanted_s = max(FAILOVERS_PER_RUN * timing.failover_s, overheads_s, sum(map(planner.expected_s, survey)))
         shortest_s, longest_s = LENGTH_S
-        length_s = min(max(shortest_s, wanted_s), longest_s, available_s)
+        length_s = min(max(shortest_s, wanted_s), longest_s)
+        if available_s < length_s + 2 * self.overhead_s:  # a further run would do little but start and end
+            length_s = available_s
         limit_s = min(LIMIT_IN_LENGTHS * length_s, available_s)
-        episodes = planner.plan(length_s, limit_s)
+        episodes = planner.plan(length_s, limit_s, survey)
         if not episodes:  # no schedule will end this run, so its time limit must
             limit_s = length_s
         return episodes, round(limit_s, 1)
@@ -188,3 +235,12 @@ class NextRun:
             usage.add_run(trial.choices, {episode.family for episode in trial.episodes})
         shapes = self._unless_given({"load-shape": run_options.choose_load_shapes(context, usage)})
         return {"workload": run_options.choose_workloads(context, usage), **shapes}
+
+
+def _may_have_polled_leader(context: RunContext) -> bool:
+    return context.space.reports_status and len(context.replicas) > 1 and context.role.has(Has.DATA)
+
+
+def _cells(context: RunContext) -> tuple[Cell, ...]:
+    deeper = [row for row in connection_rows(context) if row.cell and context.allows(row.episode(context))]
+    return tuple(row.cell for row in (*survey_rows(context), *deeper) if row.cell)

@@ -66,6 +66,9 @@ class Episode(NamedTuple):
     def faults(self) -> list[Fault]:
         return [step for step in self.steps if isinstance(step, Fault)]
 
+    def fits(self, limit_s: float) -> bool:
+        return bool(compile_episodes([self], Condition(), limit_s).faults)
+
 
 def compile_episodes(
     episodes: Iterable[Episode], ready: Condition, limit_s: float, throughout: Fault | None = None

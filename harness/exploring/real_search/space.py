@@ -12,6 +12,8 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import Any, Final
 
+import msgspec
+
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import AUTO, load_backend
@@ -103,23 +105,13 @@ class SearchSpace:
         return [*dict.fromkeys(self.roles[name] for name in self.plan.topology.supporting_nodes)]
 
     @cached_property
-    def dependencies(self) -> list[tuple[str, str]]:
-        """The pairs of roles in which the first calls the second."""
-        roles = set(self.roles.values())
-        pairs = {(node.role, called) for node in self.plan.topology for called in node.calls}
-        return sorted(pair for pair in pairs if roles.issuperset(pair))
+    def stored_topology(self) -> list[dict[str, Any]]:
+        return [msgspec.structs.asdict(node) for node in self.plan.topology]
 
-    @cached_property
-    def keeps_data_elsewhere(self) -> bool:
-        """True if the nodes that clients connect to leave the work to other roles, as in an application."""
-        if not self.supporting_roles:
-            return False
-        front = [node for node in self.plan.topology if node.clients]
-        # A front end with a volume may still hand its work on. But several such nodes with strongly consistent reads
-        # are more likely the replicas of a database.
-        if len(front) == 1 or self.plan.experiment.read_mode == "eventual":
-            return all(node.stateless or node.calls for node in front)
-        return all(node.stateless for node in front)
+    @property
+    def reports_status(self) -> bool:
+        """False if the system cannot say that a node with clients leads."""
+        return hasattr(getattr(self.plan.system, "client", self.plan.system), "status")
 
     def can_target(self, kind: str, role: str) -> bool:
         """Returns whether the pool has this kind of fault for a role."""
@@ -158,10 +150,10 @@ class SearchSpace:
         is_limited_to_roles = all(IN_ROLE in variant for variant in self.kinds[kind].variants)
         if not is_limited_to_roles:
             return True
-        nodes, links = details.get("nodes", ()), details.get("links", ())
+        nodes, links = details.get("nodes") or details.get("groups", [()])[0], details.get("links", ())
         if not nodes and not links:
             return False
-        allows_nodes = all(self.can_target(kind, role) for role in nodes)
+        allows_nodes = all(self.can_target(kind, role_of_variant(name) or self.roles.get(name, name)) for name in nodes)
         allows_links = all(self.can_target(kind, source) or self.can_target(kind, target) for source, target in links)
         return allows_nodes and allows_links
 

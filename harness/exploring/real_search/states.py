@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.cluster.roles import Has, Role
 from raftstorm.harness.exploring.real_search.items import Moment
 from raftstorm.harness.exploring.real_search.log_events import STATUS_EVENTS
 from raftstorm.harness.exploring.real_search.run_context import ISOLATE_LEADER, RunContext, single_fault
@@ -41,7 +42,7 @@ class State(NamedTuple):
     phase: str | None = None
     """Completes the name of a family of episodes, as in "crash point during start-up". An unusual state has no such
     family, and so gets less of the search's time."""
-    needs_leader: bool = False
+    needs: Has = Has.NOTHING
     role: str | None = None
     """The role of the watched node, such as "worker". None for the replicas."""
     makes_calls: bool = False
@@ -76,13 +77,11 @@ def _catching_up_after_restart(context: RunContext) -> Setup:
 
 def _restarting(context: RunContext) -> Setup:
     away = context.any_outage(context.any_follower(), ("kill", "power", "terminate"))
-    return Setup([away, context.timing.served], [Heal(away)])
+    return Setup([away, context.timing.served] if context.role.has(Has.REPLICAS) else [away], [Heal(away)])
 
 
-def _restarting_in(role: str, context: RunContext) -> Setup:
-    node = context.rng.choice(context.space.nodes_of(role))
-    away = context.any_outage(node, ("kill", "power", "terminate"))
-    return Setup([away], [Heal(away)])
+def _in_role(role: Role, setup: Callable[[RunContext], Setup]) -> Callable[[RunContext], Setup]:
+    return lambda context: setup(context.in_role(role))
 
 
 def _behind(context: RunContext) -> Setup:
@@ -106,38 +105,44 @@ OTHER_TIMES: Final = "at other times"
 HEALTHY: Final = State("follower", "a follower", "", (STEADY,), _healthy, OTHER_TIMES)
 STATES: Final = (
     HEALTHY,
-    State(LEADER, "the leader", "", (STEADY,), _healthy, OTHER_TIMES, needs_leader=True),
-    State("any", "a node", "during an election", (ELECTION,), _election, "during an election", needs_leader=True),
+    State(LEADER, "the leader", "", (STEADY,), _healthy, OTHER_TIMES, needs=Has.LEADER),
+    State("any", "a node", "during an election", (ELECTION,), _election, "during an election", needs=Has.LEADER),
     State(ABSENT, "a replica", "as it catches up with restarted peers", (CATCH_UP,), _catching_up_after_restart,
-          "during catch-up"),
-    State(ABSENT, "a replica", "as it catches up", (CATCH_UP, STEADY), _catching_up, "during catch-up"),
-    State(ABSENT, "a node", "as it restarts", (START_UP,), _restarting, "during start-up"),
-    State("any", "a node", "while a replica is behind", (STEADY, OUTAGE), _behind),
-    State(ABSENT, "a deposed leader", "as it returns", (CATCH_UP, STEADY), _deposed, needs_leader=True),
+          "during catch-up", Has.REPLICAS),
+    State(ABSENT, "a replica", "as it catches up", (CATCH_UP, STEADY), _catching_up, "during catch-up", Has.REPLICAS),
+    State(ABSENT, "a node", "as it restarts", (START_UP,), _restarting, "during start-up", Has.REPLICAS),
+    State("any", "a node", "while a replica is behind", (STEADY, OUTAGE), _behind, needs=Has.REPLICAS),
+    State(ABSENT, "a deposed leader", "as it returns", (CATCH_UP, STEADY), _deposed, needs=Has.LEADER),
 )
 # fmt: on
 
 
 def replica_states(context: RunContext) -> Iterator[State]:
     """Yields the states of the table, and one for each kind of fault, which may start a task such as a compaction."""
-    table = (HEALTHY,) if context.is_application else STATES
-    yield from (state for state in table if context.followers or not state.needs_leader)
+    yield from (state for state in STATES if context.role.has(state.needs))
     for kind in context.space.kinds:
         if kind not in context.space.staged_kinds:
             yield State("any", "a node", f"during {kind}", (kind,), partial(_during, kind), OTHER_TIMES)
 
 
 def role_states(context: RunContext) -> Iterator[State]:
-    """In a cluster with several roles, yields the states of each role that has no leader and followers."""
-    space = context.space
-    callers = {caller for caller, _ in space.dependencies}
-    roles = space.supporting_roles if context.followers else dict.fromkeys(space.roles.values())
-    for role in roles:
-        while_running = (STEADY, CATCH_UP, OUTAGE)
-        yield State(role, role, "", while_running, _healthy, OTHER_TIMES, role=role, makes_calls=role in callers)
-        if role in space.supporting_roles:
-            restart = partial(_restarting_in, role)
-            yield State(ABSENT, role, "as it restarts", (START_UP,), restart, "during start-up", role=role)
+    """Yields the states of each role, apart from those that `replica_states` has for the role with clients."""
+    for role in context.roles.values():
+        name = role.name if context.space.roles else None
+        subject = name or "a node"
+        if not role.has(Has.CLIENTS | Has.LEADER):
+            running = (STEADY, CATCH_UP, OUTAGE) if name else (STEADY,)
+            calls = role.has(Has.DEPENDENCIES)
+            yield State(name or "any", subject, "", running, _healthy, OTHER_TIMES, role=name, makes_calls=calls)
+        if role.has(Has.CLIENTS | Has.REPLICAS):
+            continue
+        starting = (START_UP,) if name else (START_UP, CATCH_UP)
+        yield State(
+            ABSENT, subject, "as it restarts", starting, _in_role(role, _restarting), "during start-up", role=name
+        )
+        if role.has(Has.REPLICAS):
+            setup = _in_role(role, _catching_up)
+            yield State(ABSENT, subject, "as it catches up", (CATCH_UP,), setup, "during catch-up", role=name)
 
 
 def can_occur(moment: Moment, state: State, context: RunContext) -> bool:
@@ -149,8 +154,7 @@ def can_occur(moment: Moment, state: State, context: RunContext) -> bool:
         if moment.event in STATUS_EVENTS:  # such a role has no elections
             return False
         return occurs_in_any_role or state.role in moment.roles
-    replicas_have_role_states = bool(context.space.roles) and not context.followers
-    if state is HEALTHY and replicas_have_role_states:  # it would duplicate one of `role_states`
+    if state is HEALTHY and not context.followers:  # it would duplicate one of `role_states`
         return False
     if state.watched == "any" or occurs_in_any_role:
         return True

@@ -1,6 +1,7 @@
 """The main loop of a search on real nodes. It alternates between two phases until its time or its seeds are used up:
 
-1. Start runs, each planned by run_plan.py, until a failure is due to be reduced. Let the runs in progress finish.
+1. Start runs, each planned by run_plan.py, until the survey is complete and a failure is due to be reduced. Let the
+   runs in progress finish.
 2. Reduce that failure to a short schedule (reduction.py).
 
 A bug that ends run after run would hide all others, so later runs leave out what causes it. `avoided_by` lists that
@@ -81,7 +82,10 @@ class RealStrategy:
         self._is_out_of_runs = True
 
     def _due_reduction(self) -> Due | None:
-        return self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
+        due = self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
+        if due and not self._is_out_of_runs and self._next_run(len(self._outcomes)).is_surveying():
+            return None
+        return due
 
     def _has_time(self) -> bool:
         return not self._has_started or self._time_left_s() - self._overhead_s() >= MIN_LENGTH_S
@@ -93,10 +97,15 @@ class RealStrategy:
 
     def trial(self, number: int, seed: int) -> RealTrial:
         """Plans a run, and counts it as running."""
+        self._running[number] = self._next_run(number).plan(seed, self._discovered_services())
+        self._has_started = True
+        return self._running[number]
+
+    def _next_run(self, number: int) -> NextRun:
         services = self._discovered_services()
         if services and list(services) != list(self._space.plan.experiment.services):  # they were guessed wrongly
             self._space, _ = read_space({**self._space.options, "services": services})
-        next_run = NextRun(
+        return NextRun(
             space=self._space,
             number=number,
             finished=self._outcomes,
@@ -105,9 +114,6 @@ class RealStrategy:
             overhead_s=self._overhead_s(),
             time_left_s=self._time_left_s,
         )
-        self._running[number] = next_run.plan(seed, services)
-        self._has_started = True
-        return self._running[number]
 
     def _discovered_services(self) -> Sequence[str]:
         """Returns the services of a compose file that are nodes, if a run has found out which they are."""

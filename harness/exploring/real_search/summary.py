@@ -11,16 +11,15 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final, NamedTuple
 
+from raftstorm.checkers.cluster.roles import Has, describe_roles
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.items import count_situations, listed_events, without_unsynced
 from raftstorm.harness.exploring.real_search.log_events import LOG, STATUS_EVENTS, crash_point_in
-from raftstorm.harness.exploring.real_search.reach import Reach, connection_name
+from raftstorm.harness.exploring.real_search.reach import MOSTLY_STALLED, Reach
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.harness.run.config.plugin_selection import BETWEEN_NODES
 
-MOSTLY_STALLED: Final = 0.85
 SNAPSHOT: Final = "snapshot"
 _SNAPSHOT_WORDS: Final = re.compile(r"(?<!no )snap ?shot(?! isolation)|state transfer|full (re)?sync", re.IGNORECASE)
 
@@ -160,28 +159,6 @@ def _table_order(event: str) -> tuple[int, str]:
     return (1 if point.unsynced else 0), event
 
 
-def service_coverage(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
-    """Yields a line for each role and connection of an application: the faults that hit it, and those that did not."""
-    runs = _measured(outcomes)
-    if not space.keeps_data_elsewhere or any(run.followers for run in runs):
-        return
-    link_kinds = [name for name, kind in space.kinds.items() if kind.needs in BETWEEN_NODES]
-    node_kinds = [name for name in space.kinds if name not in link_kinds]
-    for role in dict.fromkeys(space.roles.values()):
-        yield _coverage_line(role, [kind for kind in node_kinds if space.can_target(kind, role)], runs)
-    observed_calls = {pair for run in runs for pair in run.connections}
-    for caller, called in sorted({*space.dependencies, *observed_calls}):
-        possible = [kind for kind in link_kinds if space.can_target(kind, caller) or space.can_target(kind, called)]
-        yield _coverage_line(connection_name(caller, called), possible, runs)
-
-
-def _coverage_line(place: str, possible_kinds: Sequence[str], runs: Sequence[Reach]) -> str:
-    hit = sorted({name for run in runs for name in run.hits.get(place, ())})
-    missed = [kind for kind in possible_kinds if kind not in hit]
-    line = f"{place}: {', '.join(hit) or 'no fault'}"
-    return f"{line} (not: {', '.join(missed)})" if missed else line
-
-
 def avoided_in(outcomes: Sequence[Outcome]) -> list[str]:
     """Returns a phrase for each label that runs have avoided, with the number of those runs."""
     counts = Counter(label for run in _measured(outcomes) for label in run.avoided)
@@ -237,7 +214,8 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
             f"{', '.join(forced)} did not exit at a stop signal and had to be killed. To test a graceful stop, "
             "check that the signal reaches the server, or raise the grace period."
         )
-    may_take_snapshots = reached.has_leader or not space.keeps_data_elsewhere
+    roles = describe_roles(space.stored_topology, has_polled_leader=reached.has_leader)
+    may_take_snapshots = any(role.has(Has.REPLICAS) for role in roles.values())
     if may_take_snapshots and SNAPSHOT not in reached.events_seen:
         varied = f", beside {', '.join(space.settings)}" if space.settings else ""
         yield (

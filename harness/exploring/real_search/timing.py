@@ -143,7 +143,7 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
         failover_s=failover_s,
         timeout_s=max(round(1.0 + 2.5 * failover_s, 3), min_timeout_s),
         latency_s=median(latencies_s) if latencies_s else DEFAULT_LATENCY_S,
-        served_per_s=max((run.served_per_s for run in saturated), default=inf),
+        served_per_s=max((run.served_per_s for run in _saturated(saturated)), default=inf),
         writes_per_s=median(write_rates) if write_rates else DEFAULT_WRITES_PER_S,
         followers=median_high(run.followers for run in recent) if recent else 0,
     )

@@ -32,6 +32,8 @@ from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.real_search.summary import describe_run
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.real_search.worker import (
+    CHECKING,
+    OUT_OF_TIME_FILE,
     SIGNALS_FILE,
     RealTrial,
     TrialResult,
@@ -54,9 +56,9 @@ MAX_ADDED_JOBS: Final = 2
 """A CPU measurement of MEASUREMENT_S adds at most this many jobs, because it may have seen only quiet episodes, and
 leaves out the cost of starting clusters."""
 MAIN: Final = "main"
-CHECKING: Final = "checking"
-OVERTIME_S: Final = (5.0, 20.0)
-"""This long after the time limit, the runs that are still going are stopped, and then aborted."""
+OVERTIME_S: Final = (60.0, 180.0)
+"""This long after the time limit, the runs that are still going are stopped and checked, and then aborted. Such a run
+is mostly waiting for a recovery, and so is about to show a failure."""
 SIGNALS_TO_STOP: Final = 1
 SIGNALS_TO_ABORT: Final = 2
 
@@ -124,6 +126,9 @@ class RealTrials:
         # The runs in progress, by number.
         self._running: dict[int, RealTrial] = {}
         self._phases: dict[int, str] = {}
+        self._last_in_main_s: dict[int, float] = {}
+        self._polled_s = progress.now_s()
+        self._building_s = 0.0
         self._signals = 0  # how many interrupts they have been sent
         self._concurrency_samples: dict[int, list[int]] = {}
         """For each run, samples of how many runs were going. Its CPU measurement covers them all."""
@@ -131,6 +136,8 @@ class RealTrials:
         # What earlier runs have left.
         self._cache: dict[str, Any] = {}  # see `RealTrial.cache`
         self._finished: list[Outcome] = []
+        self._endings_s: deque[float] = deque(maxlen=RECENT_RUNS)
+        """How long runs took from the end of their main phase."""
         self._notices: set[str] = set()
         self._kept_expected: set[tuple[str, str]] = set()
         """The patterns and circumstances for which a run has been kept."""
@@ -151,6 +158,10 @@ class RealTrials:
         """Runs the trials and yields each outcome as it arrives. Meanwhile, it calls `tick` regularly."""
         self._runner.concurrency = 1  # `_register` raises it, unless the first trial must run alone
         for trial, result in self._runner.run(map(self._register, trials), lambda: self._poll(tick)):
+            if result.outcome is not None and self._building_s:  # later runs will start without that delay
+                wall_s = round(max(0.0, result.outcome.wall_s - self._building_s), 3)
+                result = result._replace(outcome=msgspec.structs.replace(result.outcome, wall_s=wall_s))
+                self._building_s = 0.0
             self._handle_result(trial, result)
             if result.outcome is not None:
                 yield trial, result.outcome
@@ -191,8 +202,10 @@ class RealTrials:
         del self._running[trial.number]
         self._forget_phase(trial.number)
         self._cache.update(result.cache or {})
-        stopped_at_time_limit = result.outcome is None and not self._progress.interrupted()
-        if stopped_at_time_limit and not trial.is_for_shrinker:
+        if trial.number in self._last_in_main_s:
+            self._endings_s.append(self._progress.now_s() - self._last_in_main_s.pop(trial.number))
+        stopped_by_search = result.outcome is None and not self._progress.interrupted()
+        if stopped_by_search and not trial.is_for_shrinker:
             self._progress.echo(f"run {trial.number}: stopped before its end, so it does not count")
         self._show(result.notices)
 
@@ -215,8 +228,11 @@ class RealTrials:
             (self._mailbox / SIGNALS_FILE).write_text("!" * self._signals)  # only the file's length is read
 
     def _enforce_time_limit(self) -> None:
-        """Stops the runs that overrun the time limit, as by healing slowly. A session's first run may always finish."""
+        """Ends the main phases in time, and stops the runs that overrun. A session's first run may always finish."""
         late_s = -self._progress.time_left_s()
+        ending_s = sorted(self._endings_s)[len(self._endings_s) * 3 // 4] if self._endings_s else 0.0
+        if self._mailbox is not None and late_s + ending_s >= 0:
+            (self._mailbox / OUT_OF_TIME_FILE).touch()
         stop_after_s, abort_after_s = OVERTIME_S
         if self._finished and late_s > stop_after_s:
             self.stop(abort=late_s > abort_after_s)
@@ -238,11 +254,19 @@ class RealTrials:
         self._runner.concurrency = 1 if is_calibrating else min(self.jobs + checking, self._executor.capacity)
 
     def _read_statuses(self, mailbox: Path) -> None:
-        for number in sorted(self._running):
+        now_s = self._progress.now_s()
+        for number, trial in sorted(self._running.items()):
             with suppress(OSError):
                 status = msgspec.json.decode((mailbox / str(number)).read_bytes(), type=TrialStatus)
                 self._phases[number] = status.phase
                 self._show(status.notices)
+                if status.phase == MAIN:
+                    self._last_in_main_s[number] = now_s
+                if status.is_building and not self._finished and not trial.is_for_shrinker:
+                    self._building_s += now_s - self._polled_s
+                    self._progress.budget_s += now_s - self._polled_s
+                    self._polled_s = now_s  # two runs may be waiting for the same image
+        self._polled_s = now_s
 
     def _show(self, notices: Iterable[str]) -> None:
         for text in notices:

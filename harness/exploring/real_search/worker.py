@@ -19,12 +19,13 @@ import msgspec
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.search_cache import SEARCH_CACHE
-from raftstorm.harness.errors import CannotRun, PluginError, RaftstormError
+from raftstorm.harness.errors import BadInput, CannotRun, PluginError, RaftstormError, WrongGuess
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
 from raftstorm.harness.exploring.bugs import DELETED_VALUE
-from raftstorm.harness.exploring.real_search.reach import faults_by_episode, measure
-from raftstorm.harness.exploring.real_search.schedule import Episode
+from raftstorm.harness.exploring.real_search.reach import Cell, Reach, faults_by_episode, measure
+from raftstorm.harness.exploring.real_search.schedule import Episode, compile_episodes
+from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.trial import (
     Finding,
     Outcome,
@@ -33,22 +34,27 @@ from raftstorm.harness.exploring.trial import (
     shortfalls,
     unknown_reasons,
 )
+from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.run.interrupts import abort_on_signal
 from raftstorm.harness.run.progress import Progress
-from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
+from raftstorm.results.views.survey_table import ONE_NODE, THE_LEADER
 
 SIGNALS_FILE: Final = "signals"
 """Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
+OUT_OF_TIME_FILE: Final = "out-of-time"
+"""Once it exists, the runs end their main phases, and then finish as usual."""
+CHECKING: Final = "checking"
 _RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
 MANY_WRONG_READS: Final = 100
@@ -73,7 +79,9 @@ class RealTrial:
     """The planner could choose from these families."""
     calibrates: bool = False
     background: str = ""
+    has_latency: bool = False
     avoided: tuple[str, ...] = ()
+    cells: tuple[Cell, ...] = ()
     path: Path | None = None
     """Where a trial of the shrinker is stored. A run of the search itself has none."""
     mailbox: Path | None = None
@@ -89,14 +97,15 @@ class RealTrial:
         return Outcome(number=self.number, seed=self.experiment.seed or 0, choices=dict(self.choices), **fields)
 
 
-class TrialStatus(msgspec.Struct):
+class TrialStatus(msgspec.Struct, omit_defaults=True):
     phase: str = "starting"
     notices: list[str] = []
+    is_building: bool = False
 
 
 class TrialResult(NamedTuple):
     outcome: Outcome | None
-    """None if the run was stopped before it found anything."""
+    """None if the run was stopped without a verdict, because the search no longer needs it."""
     tested: Mapping[str, Any] | None = None
     cpu: CpuUse | None = None
     notices: tuple[str, ...] = ()
@@ -126,13 +135,15 @@ class _Mailbox:
         if (directory := self.trial.mailbox) is None:
             return
         with suppress(OSError, StoreError):
-            status = msgspec.json.encode(TrialStatus(self.progress.phase, self.notices))
+            status = msgspec.json.encode(TrialStatus(self.progress.phase, self.notices, self.progress.is_building))
             if status != self._posted:
                 write_atomically(directory / str(self.trial.number), status)
                 self._posted = status
+            self.progress.is_out_of_time = not self.trial.is_for_shrinker and (directory / OUT_OF_TIME_FILE).exists()
             if (directory / SIGNALS_FILE).stat().st_size > self._signals:
                 self._signals += 1
-                os.kill(os.getpid(), signal.SIGTERM)
+                if self._signals > 1 or self.progress.phase != CHECKING:  # any signal aborts a check
+                    os.kill(os.getpid(), signal.SIGTERM)
 
 
 def execute_trial(trial: RealTrial) -> TrialResult:
@@ -170,7 +181,13 @@ def _execute(trial: RealTrial) -> TrialResult:
             outcome = _classify(trial, verdict, folder)
     except KeyboardInterrupt:
         outcome, interrupted = trial.outcome(verdict=Verdict.UNKNOWN), True
-    if interrupted and outcome.verdict is not Verdict.INVALID:
+    except BadInput as error:
+        if not isinstance(error.__context__, WrongGuess) or "services" in trial.choices:
+            raise
+        return _execute(_for_services(trial, error.__context__.services))
+    # A run that has overrun the time limit may have met a slow recovery, so it is kept even without a verdict.
+    is_of_use = outcome.reach is not None and (outcome.verdict is Verdict.VALID or display.progress.is_out_of_time)
+    if interrupted and outcome.verdict is not Verdict.INVALID and not is_of_use:
         folder.discard()
         return TrialResult(None)
 
@@ -179,6 +196,23 @@ def _execute(trial: RealTrial) -> TrialResult:
     if is_unremarkable(outcome) and not outcome.expected:
         folder.discard()
     return result
+
+
+def _for_services(trial: RealTrial, services: Sequence[str]) -> RealTrial:
+    """Returns a trial without the episodes for services that have turned out to be no nodes."""
+    paths = {name: getattr(trial.experiment, name) for name in _RELOCATED if name in trial.options}
+    space, _ = read_space({**trial.options, **paths, "services": services})
+    replicas = [name for name in space.plan.node_names if name not in space.plan.topology.supporting_nodes]
+    episodes = [episode for episode in trial.episodes if space.allows(episode, replicas)]
+    ready = next((fault.begin_when for fault in trial.script.faults), None) or Condition()
+    script = compile_episodes(episodes, ready, {**trial.options, **trial.choices}["time-limit"])
+    if trial.experiment.schedule:
+        write_atomically(Path(trial.experiment.schedule), write_script(script).encode())
+    roles = {"", *(node.role for node in space.plan.topology)}
+    cells = tuple(cell for cell in trial.cells if {cell.role, cell.called} <= roles)
+    return replace(
+        trial, choices={**trial.choices, "services": services}, script=script, episodes=episodes, cells=cells
+    )
 
 
 def is_unremarkable(outcome: Outcome) -> bool:
@@ -205,6 +239,10 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     findings = _findings(trial, verdict, results) if verdict["verdict"] == Verdict.INVALID else []
     unexpected = tuple(finding for finding in findings if not finding.expected)
     reasons, missing_counts = _why_unknown(verdict, results)
+    reach = None if trial.is_for_shrinker else _measure(trial, verdict, folder)  # a search learns nothing from those
+    if reach and reach.has_latency and reach.is_mostly_stalled and not findings:
+        reasons = (f"with latency, no write was served for {reach.stalled_share:.0%} of the time", *reasons)
+        missing_counts = {}
     if unexpected:
         search_verdict = Verdict.INVALID
     elif reasons:
@@ -212,12 +250,6 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
     else:
         search_verdict = Verdict.VALID
 
-    reach = None
-    if not trial.is_for_shrinker:  # the search learns nothing from such a trial
-        reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
-    if reach is not None:
-        families = tuple(trial.families)
-        reach = msgspec.structs.replace(reach, families=families, background=trial.background, avoided=trial.avoided)
     if services := folder.run()["options"]["services"]:  # the run may have corrected a guess about them
         trial = replace(trial, choices={**trial.choices, "services": services})
     return trial.outcome(
@@ -229,6 +261,26 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         reach=reach,
+    )
+
+
+def _measure(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -> Reach | None:
+    reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
+    if reach is None:
+        return None
+    cells = list(trial.cells)
+    if not reach.followers:  # a calibration has only assumed a leader
+        led_roles = {node["role"] for node in folder.run().get("topology", ()) if node["reports_leader"]}
+        for position, cell in enumerate(cells):
+            if cell.target == THE_LEADER and cell.role not in led_roles:
+                cells[position] = msgspec.structs.replace(cell, target=ONE_NODE)
+    return msgspec.structs.replace(
+        reach,
+        families=tuple(trial.families),
+        background=trial.background,
+        has_latency=trial.has_latency,
+        avoided=trial.avoided,
+        cells=tuple(cells),
     )
 
 
@@ -252,10 +304,12 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
     for bare_finding in findings_in(verdict):
         positions = [position for position, symptom in symptoms.items() if symptom == bare_finding.failure]
         anomalies = [stored.anomalies[position] for position in positions]
+        episode = _first_suspect_episode(anomalies, trial.script)
         finding = msgspec.structs.replace(
             bare_finding,
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
-            episode=_first_suspect_episode(anomalies, trial.script),
+            episode=episode,
+            has_other_suspects=episode is not None and not _is_sole_suspect(episode, anomalies, trial.script),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)
@@ -276,6 +330,12 @@ def _first_suspect_episode(anomalies: Sequence[StoredAnomaly], script: Script) -
         if suspect_faults.intersection(episode.fault_ids):
             return position
     return None
+
+
+def _is_sole_suspect(episode: int, anomalies: Sequence[StoredAnomaly], script: Script) -> bool:
+    own_faults = set(faults_by_episode(script)[episode].fault_ids)
+    candidates = (anomaly.details.get(triggers.CANDIDATES) for anomaly in anomalies)
+    return any(ids and own_faults.issuperset(map(scripted_id, ids)) for ids in candidates)
 
 
 def _has_lasting_effect(failure: Failure, anomaly_positions: Sequence[int], verdict: StoredVerdict) -> bool:

@@ -47,13 +47,13 @@ def raftstorm(tmp_path, monkeypatch, capsys, node_image):
     monkeypatch.setattr(observation, "TIMEOUT_S", 0.5)
     Path("program.py").write_text(PROGRAM)
 
-    def run(services, *arguments, ports=()):
+    def run(services, *arguments, ports=(), nemesis="none"):
         common = {"image": node_image, "command": "python3 /program.py", "volumes": ["./program.py:/program.py:ro"]}
         Path("c.yml").write_text(json.dumps({"services": {name: common | keys for name, keys in services.items()}}))
         client = Path(dictionary.__file__).read_text().partition("class Dictionary(")[0]
         Path("system.py").write_text(f"{client}DictionaryClient.client_ports = {ports}\n")
         with pytest.raises(SystemExit) as stopped:
-            main([*arguments, "--compose", "c.yml", "--system", "system.py", "--nemesis", "none"])
+            main([*arguments, "--compose", "c.yml", "--system", "system.py", "--nemesis", nemesis])
         output = "".join(capsys.readouterr())
         assert stopped.value.code == 0, output
         return output
@@ -78,6 +78,18 @@ def test_doctor_corrects_the_port_and_the_members(raftstorm):
         "shell - - no: it exchanges no traffic with the cluster",
         'services = ["kv=kv:8080", "meta=meta"]',
     } <= set(observed), output
+
+
+@pytest.mark.slow
+def test_the_survey_of_a_search_leaves_out_a_service_that_turns_out_to_be_no_node(raftstorm):
+    services = {
+        "kv": {"environment": {"SERVE": 8080, "CALL": "meta/70"}, "expose": [8080]},
+        "meta": {"environment": {"LISTEN": 70}},
+        "shell": {"command": "sleep infinity", "expose": [2]},
+    }
+    output = raftstorm(services, "explore", "--runs=1", "--time-limit=10", ports=(8080,), nemesis="pause")
+    table = [line for line in output.partition("how long writes stopped")[2].splitlines() if line.startswith("  ")]
+    assert [line.split()[0] for line in table] == ["role", "kv", "meta"], output
 
 
 def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm, monkeypatch):

@@ -224,3 +224,24 @@ def test_clients_go_to_an_application_unless_its_store_is_a_cluster(tmp_path, st
     (tmp_path / "Dockerfile").write_text("FROM x\nEXPOSE 80")
     web = {"build": {"context": str(tmp_path)}, "depends_on": ["db1"]}
     assert summary(load({"web": web, **series("db", stores, "postgres")})) == expected
+
+
+FORWARDING = {"depends_on": ["central"], "ports": ["1883:1883"]}
+
+
+@pytest.mark.parametrize(
+    ("services", "selection", "roles"),
+    [
+        ({"edge": FORWARDING, "central": {}}, "", 2),
+        ({"edge": {}, "central": {}}, "edge:1883 central", 2),
+        ({"edge": FORWARDING, "central": {}}, "both=edge+central", 1),
+        ({"edge": FORWARDING, "central": {}}, "edge:1883 central:1883", 1),
+        ({"edge": FORWARDING, "central": {}, "third": {}}, "", 1),
+        ({"edge": {}, "central": {"depends_on": ["edge"]}}, "edge:1883 central", 1),
+        ({"edge": {}, "standby": {}}, "edge:1883 standby", 1),
+        ({"mq1": {}, "mq2": {}}, "mq1:1883 mq2", 1),
+    ],
+)
+def test_two_brokers_of_which_one_forwards_to_the_other_are_no_replicas(services, selection, roles):
+    project = load({name: {"image": "eclipse-mosquitto", **keys} for name, keys in services.items()}, selection)
+    assert len(set(project.roles.values())) == roles

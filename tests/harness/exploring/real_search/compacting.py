@@ -53,3 +53,12 @@ class System(ClientSystem):
 
 
 SYSTEM = System(Compacting)
+
+
+class WithStatus(Compacting):
+    def status(self):
+        return "leader"
+
+
+WITH_STATUS = System(WithStatus)
+"""For the fake cluster, which has a leader."""

@@ -5,7 +5,7 @@ from collections import Counter, defaultdict
 from raftstorm.checkers.crash_points import read_crash_point
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of
-from raftstorm.harness.exploring.real_search.reach import Played, Reach, awaited_by
+from raftstorm.harness.exploring.real_search.reach import Played, Reach, WriteOutage, awaited_by
 from raftstorm.harness.exploring.real_search.situations import CATCH_UP, ELECTION, START_UP, STEADY
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.nemesis.commands import Begin, Load
@@ -94,11 +94,12 @@ class FakeRun:
             followers=self.followers,
             failovers_s=(0.5,) * self.elections,
             episodes=tuple(
-                Played(e.family, name, seconds, True, e.choices, blamed_labels_of(e))
+                Played(e.family, name, seconds, True, e.choices, blamed_labels_of(e), WriteOutage(0.5, False))
                 for e, name, seconds in played
                 if e
             ),
             background=trial.background,
+            cells=trial.cells,
             avoided=trial.avoided,
             families=tuple(trial.families),
             events={event: dict(counts) for event, counts in self.seen.items()},

@@ -3,9 +3,8 @@
 import pytest
 
 from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of, labels_of, what_to_avoid
-from raftstorm.harness.exploring.real_search.episodes import PAUSE_LEADER
 from raftstorm.harness.exploring.real_search.run_context import ISOLATE_LEADER, exact, isolate, strike, trigger
-from raftstorm.harness.exploring.real_search.schedule import Episode
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault
 
 
 def at(point, action, **keys):
@@ -31,7 +30,10 @@ def row(name, *faults):
         ([row("one", ISOLATE_LEADER), row("two", isolate("leader"))], ["partition faults on the leader"]),
         ([row("one", ISOLATE_LEADER), at("wal", "isolate", target="leader")], ["partition faults on the leader"]),
         ([row("one", ISOLATE_LEADER), row("two", isolate("n2"))], ["one", "two"]),
-        ([row("one", ISOLATE_LEADER), row("two", PAUSE_LEADER)], ["partition and pause faults on the leader"]),
+        (
+            [row("one", ISOLATE_LEADER), row("two", Fault("pause", "leader"))],
+            ["partition and pause faults on the leader"],
+        ),
         ([row("one", exact("kill", nodes=["leader"])), row("two", isolate("leader"))], ["one", "two"]),
     ],
 )

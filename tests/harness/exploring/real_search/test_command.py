@@ -59,7 +59,7 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
     first = json.loads(out)
     assert code != 1, err
     assert first["reached"]["writes"] > 0
-    assert "no snapshot was seen" in first["warnings"][0]
+    assert (first["warnings"], first["survey"]) == ([], None)
 
     Path("system.py").write_text(system)
     code, out, err = invoke(capsys, *printed(err, "explore"), "--runs=1")
@@ -173,3 +173,11 @@ def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, mo
     assert code == 0, out + err
     assert "expected 'set after compact': after compact in 1 run (results/" in out
     assert "expected 'stale read': matched nothing" in out
+
+
+def test_a_run_that_would_outlast_the_search_ends_its_main_phase_and_is_checked(capsys):
+    options = ["--param=threshold=99999", "--nemesis=pause", "--time-limit=600", "--minutes=1s", "--json"]
+    code, out, err = invoke(capsys, "explore", "raftstorm.toml", *options)
+    result = json.loads(out)
+    assert (code, result["runs"], result["unknown"], result["reached"]["seconds"] < 100) == (0, 1, 0, True), err
+    assert [(cell["fault"], cell["tried"]) for cell in result["survey"]["cells"]] == [("pause", True)]

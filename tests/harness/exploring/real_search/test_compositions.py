@@ -245,9 +245,10 @@ def test_the_states_of_the_replicas():
     assert missing_without_leader == {"the leader", "a node during an election", "a deposed leader as it returns"}
 
 
-@pytest.mark.parametrize(("followers", "front"), [(0, {"api": True}), (1, {})])
+@pytest.mark.parametrize(("followers", "front"), [(0, {"api": True, "api as it restarts": False}), (1, {})])
 def test_the_states_of_the_roles_and_whether_they_make_calls(followers, front):
     supporting = {"worker": True, "worker as it restarts": False, "db": False, "db as it restarts": False}
+    supporting["db as it catches up"] = False
     assert {state.name: state.makes_calls for state in role_states(application(followers))} == front | supporting
 
 
@@ -270,4 +271,5 @@ def test_a_moment_is_awaited_only_on_nodes_that_reach_it(at, roles, state, follo
 
 
 def test_a_healthy_replica_is_watched_in_a_cluster_without_a_leader():
-    assert can_occur(LINE, HEALTHY, cluster(followers=0))
+    context = cluster(followers=0)
+    assert [state.name for state in (HEALTHY, *role_states(context)) if can_occur(LINE, state, context)] == ["a node"]

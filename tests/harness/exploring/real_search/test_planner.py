@@ -11,6 +11,7 @@ from types import SimpleNamespace
 import msgspec
 import pytest
 
+from raftstorm.checkers.cluster.roles import Has
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
@@ -45,7 +46,7 @@ ALL_EVENTS = {listed for events in EVENTS.values() for event in events for liste
 
 
 def space_of(**options):
-    return read_space(normalize({"system": compacting.__file__, "cluster": "local", **options}))[0]
+    return read_space(normalize({"system": f"{compacting.__file__}:WITH_STATUS", "cluster": "local", **options}))[0]
 
 
 @cache
@@ -81,7 +82,7 @@ def test_every_row_is_played_and_every_event_is_struck_at():
     ("nodes", "too_large"), [(2, {"bridge", "majorities-ring"}), (3, {"majorities-ring"}), (4, set())]
 )
 def test_no_partition_needs_more_nodes_than_the_cluster_has(nodes, too_large):
-    context = RunContext(space_of(), estimate_timing([], ()), [f"n{number + 1}" for number in range(nodes)], Random(1))
+    context = replace(context_of(), replicas=[f"n{number + 1}" for number in range(nodes)])
     chosen = {single_fault("partition", context)[0].variant for _ in range(200)}
     assert context.space.kinds["partition"].variants.keys() - chosen == too_large
 
@@ -314,7 +315,7 @@ def test_every_schedule_is_valid_and_is_read_back_as_it_was(tmp_path):
 def test_a_system_without_a_leader_gets_the_rows_that_need_none():
     played = {each.choices[0] for each in episodes(search(space_of(), 12, followers=0)[1][1:])}
     assert "the leader" not in played
-    assert played & {row.name for row in TABLE} == {row.name for row in TABLE if not row.needs_leader}
+    assert played & {row.name for row in TABLE} == {row.name for row in TABLE if Has.LEADER not in row.needs}
 
 
 def test_a_run_that_is_still_going_counts_for_the_next():
@@ -350,6 +351,7 @@ def test_the_next_night_knows_everything_that_was_tried(tmp_path, monkeypatch):
     search_record.save_record(run, tuple(outcomes))
     kept = search_record.load_record(run)
     assert len(kept) == 3
+    assert RealStrategy(space_of(), kept).trial(3, 1).episodes[0].family == "plain fault", "it is surveyed again"
     assert {each.choices for each in episodes(kept)} == {each.choices for each in episodes(outcomes)}
     assert {row.event for row in item_rows(kept) if row.fired} >= {"log replaying", "disk rename snap"}
 
@@ -364,7 +366,7 @@ def test_the_summary_stays_short_and_the_page_accounts_for_the_time(tmp_path):
     explorer = SimpleNamespace(totals=totals_of(outcomes), journal_error="", keep_going=False)
     lines = [*RealSession(space.plan.experiment, store, explorer, space, None, None, False).summary()]
     assert lines[0].startswith("VALID")
-    assert len(lines) <= 7  # the command adds the path of the report
+    assert len(lines) <= 7 + 4  # the table has four, and the command adds the path of the report
     assert ("log <never>", "", {}, ["kill"]) in item_rows(outcomes)
     page = render_search_page(store)
     assert "log &lt;never&gt;" in page
@@ -530,7 +532,7 @@ def test_a_background_needs_an_episode():
     assert compile_episodes([], estimate_timing([], ()).ready, 60, Fault("clock", "strobe-all")).faults == ()
 
 
-@pytest.mark.parametrize(("number", "avoided"), [(1, ("kill the leader",)), (11, ())])
+@pytest.mark.parametrize(("number", "avoided"), [(1, ("power off all nodes",)), (11, ())])
 def test_the_episode_that_a_crash_followed_is_avoided_in_most_runs(number, avoided):
     calibration = long_search()[1][0]
     crash = Finding("server-exits", "node-failed", "panic", after=(("restart",),), episode=1, hides_others=True)

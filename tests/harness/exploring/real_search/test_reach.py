@@ -233,24 +233,6 @@ def test_a_run_without_a_main_phase_has_no_figures(tmp_path, phases):
 ROLES = [{"name": "n1", "role": "api"}, {"name": "n2", "role": "db"}]
 
 
-@pytest.mark.parametrize(
-    ("injected", "connections", "hits"),
-    [
-        (fault("kill"), [], {"api": ("kill",)}),
-        (fault("kill", child=True), [], {"api": ("child kill",)}),
-        (fault("reset", links=["n2->n1"], silent=True), [], {"db to api": ("silent drop",)}),
-        (fault("partition", cut=["n2->n1"]), [["api", "db"]], {"api to db": ("partition",)}),
-        (fault("partition", cut=["n2->n1"]), [["api", "db"], ["db", "api"]], {"db to api": ("partition",)}),
-    ],
-)
-def test_a_fault_hits_a_role_or_a_connection_in_the_direction_of_its_calls(tmp_path, injected, connections, hits):
-    assert measured(tmp_path, [injected], ticks=0, nodes=ROLES, topology=ROLES, connections=connections).hits == hits
-
-
-def test_a_cluster_of_one_role_has_no_hits(tmp_path):
-    assert measured(tmp_path, [fault("kill")], ticks=0).hits == {}
-
-
 def test_an_unfinished_main_phase_lasts_until_the_last_event(tmp_path):
     assert measured(tmp_path, [fault("kill")], ticks=0, phases=[{"name": "main", "begin": NS}]).seconds == 3.2
 
@@ -278,7 +260,37 @@ def test_a_fault_counts_only_if_it_took_effect_and_met_traffic(tmp_path, outcome
     reach = with_history(
         tmp_path, [begin | {"type": "invoke"}, begin | {"type": outcome, "evidence": {"affected": {"n1->n2": packets}}}]
     )
-    assert (bool(reach.hits), reach.episodes[0].complete) == (counts, counts)
+    assert reach.episodes[0].complete == counts
+
+
+@pytest.mark.parametrize(
+    ("story", "outage"),
+    [
+        ("begin write ok end write ok", (1, False)),
+        ("begin write fail write ok end write ok", (3, False)),
+        ("begin write fail end write ok", (5, True)),
+        ("begin write fail delete end write ok", (7, True)),
+        ("write begin end ok", (4, True)),
+        ("begin end write ok", (1, False)),  # no client tried meanwhile
+        ("begin write fail end write fail", None),
+        ("begin write ok", None),
+    ],
+)
+def test_writes_have_stopped_from_the_first_attempt_in_vain_until_one_is_served(tmp_path, story, outage):
+    events = []
+    for word in story.split():
+        if word in ("begin", "end"):
+            action = {"process": "nemesis", "f": "partition", "fault": "f1", "value": {"action": word}}
+            events += [action | {"type": "invoke"}, action | {"type": "ok"}]
+        elif word == "delete":
+            events += [
+                {"process": 1, "type": type, "f": "write", "key": "r1", "value": None} for type in ("invoke", "ok")
+            ]
+        else:
+            events.append(
+                {"process": 0, "type": word.replace("write", "invoke"), "f": "write", "key": "r0", "value": 1}
+            )
+    assert with_history(tmp_path, events).episodes[0].outage == outage
 
 
 def test_a_crash_point_during_an_outage_needs_no_fault(tmp_path, monkeypatch):

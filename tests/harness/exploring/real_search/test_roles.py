@@ -10,15 +10,13 @@ import pytest
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.client import parameter
 from raftstorm.harness.exploring.real_search.compositions import TriggeredStrike, compositions
-from raftstorm.harness.exploring.real_search.connections import connection_rows
-from raftstorm.harness.exploring.real_search.episodes import LAG, applicable_rows
 from raftstorm.harness.exploring.real_search.items import list_moments
 from raftstorm.harness.exploring.real_search.planner import Planner
 from raftstorm.harness.exploring.real_search.reach import Played, Reach
 from raftstorm.harness.exploring.real_search.run_context import RunContext
 from raftstorm.harness.exploring.real_search.situations import START_UP, STEADY
 from raftstorm.harness.exploring.real_search.space import _safe_settings, read_space
-from raftstorm.harness.exploring.real_search.summary import service_coverage
+from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.timing import Observed, estimate_timing
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
@@ -85,34 +83,20 @@ def test_a_role_that_the_pool_spares_is_not_struck(nemesis, watched):
     assert {episode.faults[0].details["steps"][0]["node"] for episode in strikes(context_of(nemesis))} == watched
 
 
-def test_dependencies_and_leaders_of_roles_have_rows_and_stateless_replicas_do_not_lag():
-    context = context_of("kill,partition")
-    rows = applicable_rows(context, connection_rows(context, ()))
-    faults = {row.name: row.episode(context).faults[0] for row in rows}
-    assert faults["drop the responses of db to worker"].details == {"links": [["db", "worker"]]}
-    assert faults["kill the leader of db"].variant == "leader@db"
-    assert faults["isolate the leader of db"].variant == "isolate-leader@db"
-    assert "pause the leader of db" not in faults
-    assert LAG not in {row.family for row in rows}
+def planned(nemesis):
+    return [each.name for each in Planner(context_of(nemesis), [], frozenset(), is_early=True).plan(300, 1000)]
 
 
-def planned(nemesis, connections=()):
-    runs = [Observed(frozenset(), Reach(seconds=1, connections=connections))]
-    return [each.name for each in Planner(context_of(nemesis), runs, frozenset(), is_early=True).plan(200, 1000)]
-
-
-def test_an_application_begins_with_restarts_and_busy_workers_and_then_turns_to_its_connections():
+def test_after_the_survey_come_the_busy_services_and_then_their_connections():
     names = planned("kill,terminate,partition,clock")
+    verbs = ("kill", "shut down", "kill a child process of")
     assert set(names[:6]) == {
-        "kill db while no requests come",
-        "kill db under load",
-        "shut down db under load",
-        "kill worker during a burst of requests",
-        "shut down worker during a burst of requests",
-        "kill a child process of worker during a burst of requests",
+        f"{verb} {role} during a burst of requests" for verb in verbs for role in ("api", "worker")
     }
     assert set(names[6:8]) == {"drop the responses of db to api", "drop the responses of db to worker"}
-    assert set(names[8:11]) == {
+    assert set(names[8:13]) == {
+        "kill db while api works off its backlog",
+        "shut down api while db is down",
         "kill db while worker works off its backlog",
         "shut down worker while db is down",
         "kill all services",
@@ -123,12 +107,14 @@ def test_an_application_begins_with_restarts_and_busy_workers_and_then_turns_to_
 
 def test_a_pool_for_one_role_keeps_the_episodes_of_that_role():
     names = set(planned("terminate@worker"))
-    assert names == {"shut down worker during a burst of requests", "inject terminate in worker"}
+    assert names == {"shut down worker", "shut down worker during a burst of requests", "inject terminate in worker"}
 
 
 def test_a_connection_that_a_run_has_seen_gets_episodes():
-    assert "drop the responses of api to worker" not in planned("partition")
-    assert "drop the responses of api to worker" in planned("partition", [("worker", "api")])
+    seen = Outcome(seed=1, verdict=Verdict.VALID, reach=Reach(seconds=1, connections=(("worker", "api"),)))
+    for earlier in ([], [seen]):
+        cells = RealStrategy(context_of("partition").space, earlier).trial(1, 1).cells
+        assert ("drop the responses of api to worker" in [cell.episode for cell in cells]) is bool(earlier)
 
 
 @pytest.mark.parametrize(
@@ -139,21 +125,9 @@ def test_most_runs_use_the_first_safe_value_even_if_it_is_the_default(safe, sett
     assert _safe_settings(system, ()).get("tick") == settings
 
 
-def test_the_summary_says_which_faults_hit_each_service_and_connection():
-    hits = {"worker": ("child kill", "kill"), "worker to db": ("partition",)}
-    outcome = Outcome(seed=1, verdict=Verdict.VALID, reach=Reach(seconds=1, hits=hits))
-    assert [*service_coverage([outcome], context_of("kill,pause,partition").space)] == [
-        "api: no fault (not: kill, pause)",
-        "worker: child kill, kill (not: pause)",
-        "db: no fault (not: kill, pause)",
-        "api to db: no fault (not: partition)",
-        "worker to db: partition",
-    ]
-
-
 @pytest.mark.parametrize("complete", [False, True])
-def test_a_strike_that_found_nothing_to_hit_is_not_repeated(complete):
+def test_a_strike_that_twice_found_nothing_to_hit_is_not_repeated(complete):
     name = "kill a child process of worker during a burst of requests"
-    runs = [Observed(frozenset(), Reach(seconds=1, episodes=(Played("end of a busy worker", name, 1, complete),)))]
+    runs = [Observed(frozenset(), Reach(seconds=1, episodes=(Played("end of a busy service", name, 1, complete),) * 2))]
     episodes = Planner(context_of("kill"), runs, frozenset(), is_early=True).plan(500, 1000)
     assert (name in [each.name for each in episodes]) is complete

@@ -14,12 +14,12 @@ from tests.harness.exploring.real_search.contexts import Overridden, application
     [
         (0, True, {"drop": CONNECTIONS, "hold": CONNECTIONS, "reset": CONNECTIONS, "silently": SILENT_CONNECTIONS}),
         (0, False, {"drop": CONNECTIONS, "hold": CONNECTIONS}),
-        (1, True, {"drop": LAST_STAGE, "hold": LAST_STAGE}),
+        (1, True, dict.fromkeys(("drop", "hold", "reset", "silently"), LAST_STAGE)),
     ],
 )
-def test_only_an_application_in_containers_has_its_connections_reset(followers, has_containers, stages):
+def test_resets_need_containers_and_the_connections_of_replicas_can_wait(followers, has_containers, stages):
     plan = SimpleNamespace(backend=SimpleNamespace(provides_servers=has_containers))
-    rows = connection_rows(application(followers, plan=plan), ())
+    rows = connection_rows(application(followers, plan=plan))
     assert {row.name.split()[0]: row.stage for row in rows if row.family == "calls from api to db"} == stages
 
 
@@ -48,12 +48,6 @@ def test_a_kind_that_every_run_has_gets_no_row():
     assert injections(cluster(kinds={"kill": staged})) == {}
 
 
-@pytest.mark.parametrize(("is_application", "family"), [(True, "fault in another role"), (False, "fault in db")])
-def test_the_roles_of_an_application_share_one_family(is_application, family):
-    assert injections(application(keeps_data_elsewhere=is_application))["inject kill in db"] == family
-
-
-@pytest.mark.parametrize("is_application", [False, True])
-def test_only_replicas_with_data_can_lag(is_application):
-    context = cluster(0, keeps_data_elsewhere=is_application, allows=lambda episode, replicas: True)
-    assert any(row.family == "lagging replica" for row in applicable_rows(context)) is not is_application
+@pytest.mark.parametrize(("role", "family"), [("worker", "fault in another role"), ("db", "fault in db")])
+def test_the_roles_without_replicas_share_one_family(role, family):
+    assert injections(application())[f"inject kill in {role}"] == family

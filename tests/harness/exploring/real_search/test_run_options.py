@@ -4,10 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.real_search import run_options
 from raftstorm.harness.exploring.real_search.avoidance import workload_label
+from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.exploring.real_search.run_context import Background
 from raftstorm.harness.exploring.real_search.run_options import Usage
+from raftstorm.harness.exploring.trial import Outcome
 from tests.harness.exploring.real_search.contexts import TIMING, FixedRandom, Overridden, application, cluster
 
 
@@ -39,8 +42,8 @@ def test_a_busy_machine_gets_fewer_clients_and_nodes_and_faster_disks(may_vary, 
 )
 def test_a_front_end_that_leaves_its_work_for_later_gets_the_lowest_rate(system, read_mode, rate):
     plan = system().space.plan
-    space = system(plan=Overridden(plan, experiment=Overridden(plan.experiment, read_mode=read_mode))).space
-    assert run_options.choose_load(space, 0, TIMING, FixedRandom(0))["rate"] == rate
+    context = system(plan=Overridden(plan, experiment=Overridden(plan.experiment, read_mode=read_mode)))
+    assert run_options.bearable_rate(context, 200, []) == rate
 
 
 @pytest.mark.parametrize(
@@ -58,15 +61,35 @@ def test_a_system_that_may_crash_and_fails_over_quickly_gets_a_final_restart(spa
     [
         (cluster, True, 300, "light load, idle, latency", {"rate": 30, "call-timeout": 1.2}),
         (cluster, False, 300, "light load, idle", {"rate": 30}),
-        (application, True, 300, "light load, idle", {"rate": 30}),
-        (cluster, True, None, "latency", {"call-timeout": 1.2}),
     ],
 )
-def test_the_background_keeps_to_what_the_system_and_the_user_allow(system, can_delay, full_rate, name, options):
+def test_the_background_keeps_to_what_the_system_allows(system, can_delay, full_rate, name, options):
     context = system(allows=lambda episode, replicas: can_delay)
-    background = run_options.choose_background(context, 10, full_rate)
+    background = run_options.choose_background(context, 10, [])._replace(full_rate=full_rate)
     assert background.name == name
     assert run_options.background_options(context.with_background(background)) == options
+
+
+def test_only_the_links_between_replicas_get_latency():
+    assert application().latency.details["links"] == [["n4", "n5"], ["n5", "n4"]]
+
+
+def run_at(rate, stalled_s, **reach):
+    return Outcome(
+        seed=1, verdict=Verdict.VALID, choices={"rate": rate}, reach=Reach(seconds=10, stalled_s=stalled_s, **reach)
+    )
+
+
+@pytest.mark.parametrize(("stalls_s", "delay_s"), [([5], 0.05), ([9], 0.013), ([9, 5], 0.013), ([9, 9], False)])
+def test_latency_that_keeps_the_system_from_serving_is_lowered_and_then_left_out(stalls_s, delay_s):
+    context = cluster(allows=lambda episode, replicas: True)
+    background = run_options.choose_background(context, 4, [run_at(30, each, has_latency=True) for each in stalls_s])
+    assert (background.has_latency and context.with_background(background).latency.details["delay_s"]) == delay_s
+
+
+@pytest.mark.parametrize(("stalled_s", "latency_s", "rate"), [(9, 1, 100), (9, None, 100), (9, 0.01, 300), (5, 1, 300)])
+def test_a_load_that_keeps_the_system_from_serving_is_halved(stalled_s, latency_s, rate):
+    assert run_options.bearable_rate(cluster(), 300, [run_at(200, stalled_s, latency_s=latency_s)]) == rate
 
 
 NO_EXTRA, LARGE, BURSTS = [], ["large-values"], ["bursts"]

@@ -78,7 +78,7 @@ def test_only_claimed_guarantees_and_safe_values_are_searched():
 @pytest.mark.heavy
 def test_every_family_meets_every_kind_of_operation_and_every_load_shape_early():
     space = space_of()
-    trials, _ = search(space, 20)
+    trials, _ = search(space, 25)
     assert {len(trial.choices["workload"]) for trial in trials} == {3}
     assert {name for trial in trials for name in trial.choices["workload"]} == {*space.workloads}
     for family in trials[-1].families:
@@ -148,6 +148,8 @@ def test_a_slow_cluster_has_to_serve_fewer_writes():
 def after(space, number=1, choices=(), **figures):
     """Returns the trial that follows a calibration with these figures."""
     figures = {"failovers_s": (0.5,), "followers": 2, "writes": 2000, "served_per_s": 999, **figures}
+    survey = search(space, 1)[1][0].reach
+    figures |= {"cells": survey.cells, "episodes": survey.episodes}
     outcome = Outcome(seed=1, verdict=Verdict.VALID, choices=dict(choices), reach=run(**figures).reach, wall_s=25)
     return RealStrategy(space, [outcome]).trial(number, 1)
 

@@ -10,8 +10,7 @@ from raftstorm.harness.exploring.real_search.reach import Played, Reach
 from raftstorm.harness.exploring.real_search.situations import ELECTION, STEADY
 from raftstorm.harness.exploring.real_search.summary import FamilyTotal, add_up, describe_run, item_rows
 from raftstorm.harness.exploring.trial import Finding, Outcome
-from tests.harness.exploring.real_search.contexts import application, cluster
-from tests.harness.exploring.real_search.test_roles import context_of
+from tests.harness.exploring.real_search.contexts import cluster
 from tests.harness.exploring.real_search.test_strategy import space_of
 
 LOST = (Finding("set: set-full", "lost", "7 is gone"),)
@@ -153,25 +152,5 @@ def test_a_search_warns_of_what_it_has_not_tested(reach, fields, limits, subject
     assert all(map(str.startswith, warnings, subjects))
 
 
-@pytest.mark.parametrize(("elections", "is_warned"), [(0, False), (1, True)])
-def test_an_application_without_elections_need_not_take_snapshots(elections, is_warned, monkeypatch):
-    monkeypatch.setattr(summary.SearchSpace, "keeps_data_elsewhere", True)
-    warnings = summary.warnings([outcome({"elections": elections})], context_of("kill").space)
-    assert any("snapshot" in text for text in warnings) is is_warned
-
-
 def test_a_store_without_a_leader_may_take_snapshots():
     assert next(summary.warnings([outcome({})], cluster().space)).startswith("no snapshot was seen")
-
-
-@pytest.mark.parametrize(("keeps_data_elsewhere", "followers"), [(False, 0), (True, 2)])
-def test_only_an_application_has_its_services_listed(keeps_data_elsewhere, followers):
-    space = application(keeps_data_elsewhere=keeps_data_elsewhere).space
-    assert [*summary.service_coverage([outcome({"followers": followers})], space)] == []
-
-
-@pytest.mark.parametrize(
-    ("role", "missed"), [("api", " (not: partition)"), ("db", " (not: partition)"), ("worker", "")]
-)
-def test_a_connection_could_have_had_the_faults_of_either_end(role, missed):
-    assert f"api to db: no fault{missed}" in summary.service_coverage([], context_of(f"partition@{role}").space)

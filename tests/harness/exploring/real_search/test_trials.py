@@ -148,7 +148,7 @@ def test_a_search_ends_if_its_first_run_cannot_start_or_three_in_a_row(tmp_path,
         assert len(workers.lines) == finished
 
 
-@pytest.mark.parametrize(("late_s", "runs", "signals"), [(1, 2, 0), (10, 2, 1), (60, 2, 2), (60, 1, 0)])
+@pytest.mark.parametrize(("late_s", "runs", "signals"), [(30, 2, 0), (70, 2, 1), (200, 2, 2), (200, 1, 0)])
 def test_late_runs_are_stopped_and_then_aborted_except_for_the_first(tmp_path, late_s, runs, signals):
     workers = Workers(tmp_path)
     workers.now_s = 100 + late_s
@@ -167,18 +167,19 @@ def test_an_interrupt_is_passed_on_to_the_runs_on_this_machine(tmp_path, is_loca
     assert workers.signals == 2 * is_local
 
 
-def test_a_run_posts_its_status_and_acts_on_each_interrupt_once(tmp_path, monkeypatch):
+@pytest.mark.parametrize(("phase", "ignored"), [("main", 0), (CHECKING, 1)])
+def test_a_run_posts_its_status_and_acts_on_each_interrupt_once(tmp_path, monkeypatch, phase, ignored):
     sent = []
     monkeypatch.setattr(worker.os, "kill", lambda _, number: sent.append(number))
     worker._Mailbox(trial(3)).refresh()
     display = worker._Mailbox(trial(3, mailbox=tmp_path))
-    display.progress.phase = CHECKING
+    display.progress.phase = phase
     display.echo("slow disk")
     for interrupts in ("", "!", "!", "!!"):
         (tmp_path / SIGNALS_FILE).write_text(interrupts)
         display.refresh()
-        assert sent == [signal.SIGTERM] * len(interrupts)
-    assert msgspec.json.decode((tmp_path / "3").read_bytes()) == {"phase": CHECKING, "notices": ["slow disk"]}
+        assert sent == [signal.SIGTERM] * (len(interrupts) - ignored)
+    assert msgspec.json.decode((tmp_path / "3").read_bytes()) == {"phase": phase, "notices": ["slow disk"]}
 
 
 class Refusal(CannotRun):
@@ -258,3 +259,34 @@ def test_runs_on_this_machine_reuse_what_earlier_ones_have_computed(tmp_path, mo
     workers = Workers(tmp_path, lambda each: copy_context().run(worker.execute_trial, each), 1, is_local=is_local)
     workers.run(*map(trial, range(4)))
     assert built == builds
+
+
+def follow(workers, timeline):
+    """Plays runs through a list of times and statuses, in which None ends a run. Returns when time ran out for them."""
+    out_of_time = []
+
+    def before_end():
+        display = worker._Mailbox(trial(99, mailbox=workers.mailbox))
+        display.refresh()
+        if display.progress.is_out_of_time:
+            out_of_time.append(workers.now_s)
+        workers.now_s, status = timeline.pop(0)
+        (workers.mailbox / str(workers.running[0][0].number)).write_bytes(msgspec.json.encode(status))
+        return status and "wait"
+
+    workers.before_end = before_end
+    return out_of_time
+
+
+def test_the_last_main_phase_ends_as_long_before_the_limit_as_earlier_runs_took_to_finish(tmp_path):
+    workers, main = Workers(tmp_path, jobs=1), TrialStatus("main")
+    out_of_time = follow(workers, [(20, main), (50, None), (69, main), (71, main), (101, None)])
+    assert len(workers.run(trial(0), trial(1))) == 2
+    assert (out_of_time, workers.signals) == ([71], 0)
+
+
+def test_building_images_counts_neither_against_the_limit_nor_as_the_overhead_of_a_run(tmp_path):
+    workers = Workers(tmp_path, lambda each: TrialResult(each.outcome(verdict=Verdict.VALID, wall_s=530)))
+    out_of_time = follow(workers, [(500, TrialStatus(is_building=True)), (520, TrialStatus("main")), (530, None)])
+    [(_, outcome)] = workers.run(trial(0))
+    assert (workers.progress.time_left_s(), outcome.wall_s, out_of_time) == (70, 30, [])

@@ -7,9 +7,10 @@ from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.exploring.real_search import worker
-from raftstorm.harness.exploring.real_search.reach import Reach
+from raftstorm.harness.exploring.real_search.reach import Cell, Reach
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.results.analysis import triggers
 from tests.harness.exploring.real_search.test_strategy import space_of
 
 SCRIPT = Script(
@@ -47,8 +48,9 @@ def execute(tmp_path, monkeypatch):
     space = space_of()
     experiment = msgspec.structs.replace(space.plan.experiment, results=str(tmp_path), name="run", seed=1)
 
-    def execute(verdict, *, interrupted=False, services=(), **fields):
-        def run(plan, folder, *_):
+    def execute(verdict, *, interrupted=False, is_late=False, services=(), **fields):
+        def run(plan, folder, progress, _):
+            progress.is_out_of_time = is_late
             folder.save_run({"options": {"services": services}})
             if verdict is None:
                 raise KeyboardInterrupt
@@ -81,10 +83,30 @@ def test_only_a_run_that_needs_a_closer_look_is_kept(execute, verdict, outcome, 
     assert (len(found.findings) + len(found.expected), found.faults) == (len(verdict["anomalies"]), {"pause": 2})
 
 
-@pytest.mark.parametrize(("verdict", "counts"), [(verdict_of(), False), (None, False), (verdict_of(lost()), True)])
-def test_an_interrupted_run_counts_only_if_it_has_failed(execute, verdict, counts):
-    outcome, was_kept = execute(verdict, interrupted=True)
-    assert (outcome is not None, was_kept) == (counts, counts)
+@pytest.mark.parametrize(
+    ("verdict", "is_late", "counts", "is_kept"),
+    [
+        (None, True, False, False),
+        (verdict_of(), False, True, False),
+        (verdict_of(lost()), False, True, True),
+        (verdict_of(checkers=[UNDECIDED]), False, False, False),
+        (verdict_of(checkers=[UNDECIDED]), True, True, True),
+    ],
+)
+def test_a_stopped_run_counts_if_it_has_a_verdict_or_overran_the_time_limit(execute, verdict, is_late, counts, is_kept):
+    outcome, was_kept = execute(verdict, interrupted=True, is_late=is_late)
+    assert (outcome is not None, was_kept) == (counts, is_kept)
+
+
+@pytest.mark.parametrize(("stalled_s", "verdict"), [(5, Verdict.VALID), (9, Verdict.UNKNOWN)])
+def test_a_run_that_latency_kept_from_serving_is_inconclusive(execute, monkeypatch, stalled_s, verdict):
+    monkeypatch.setattr(worker, "measure", lambda *_: Reach(seconds=10, stalled_s=stalled_s))
+    assert execute(verdict_of(), has_latency=True)[0].verdict is verdict
+
+
+def test_the_table_names_no_leader_that_was_only_assumed(execute):
+    outcome, _ = execute(verdict_of(), cells=(Cell("db", "kill", "kill the leader", target="the leader"),))
+    assert outcome.reach.cells[0].target == "one node"
 
 
 def test_an_outcome_has_the_plan_and_the_corrected_services_and_a_reduction_measures_nothing(execute, tmp_path):
@@ -104,6 +126,14 @@ def test_a_finding_points_to_the_first_suspect_episode(execute, suspects, episod
     outcome, _ = execute(verdict_of(*(lost(after=["fault", "kill"], suspect=each) for each in suspects), stale))
     [finding] = [each for each in outcome.findings if each.kind == "lost"]
     assert (finding.episode, finding.after) == (episode, (("fault", "kill"),))
+
+
+@pytest.mark.parametrize(
+    ("candidates", "has_others"), [(["f2", "f3.2"], False), (["f2", "f4"], True), (["f2", ""], True)]
+)
+def test_a_finding_says_whether_faults_outside_its_episode_are_suspect(execute, candidates, has_others):
+    outcome, _ = execute(verdict_of(lost(suspect="f2", **{triggers.CANDIDATES: candidates})))
+    assert outcome.findings[0].has_other_suspects is has_others
 
 
 def cause(position, count):

@@ -1,0 +1,96 @@
+"""Reads from a search's journal what its survey (survey.py) has shown, and which of its episodes are still to play."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from math import ceil
+from statistics import fmean
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.exploring.bug_entries import numbered_bugs
+from raftstorm.harness.exploring.bugs import Bug
+from raftstorm.harness.exploring.real_search.reach import Cell, Played
+from raftstorm.harness.exploring.search_store import SearchStore
+from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.results.views.survey_table import CellResult, FailureReference, SurveyTable
+
+MAX_ATTEMPTS: Final = 2
+"""An episode that had no effect, or that the end of its run cut short, gets a second chance."""
+USUAL_EPISODE_S: Final = 5.0
+
+
+class _Attempt(NamedTuple):
+    run: Outcome
+    position: int
+    played: Played
+
+    @property
+    def has_failed(self) -> bool:
+        return any(finding.episode == self.position for finding in (*self.run.findings, *self.run.expected))
+
+    @property
+    def has_passed(self) -> bool:
+        return (self.run.verdict is Verdict.VALID or bool(self.run.shortfalls)) and not self.run.expected
+
+
+class SurveyResults:
+    def __init__(self, outcomes: Iterable[Outcome]) -> None:
+        self._runs = [(run, run.reach) for run in outcomes if run.reach and run.reach.cells]
+        self._attempts: defaultdict[object, list[_Attempt]] = defaultdict(list)
+        for run, reach in self._runs:
+            for position, played in enumerate(reach.episodes):
+                for cell in reach.cells:
+                    if cell.episode == played.name:
+                        self._attempts[cell.key].append(_Attempt(run, position, played))
+
+    def is_pending(self, cell: Cell) -> bool:
+        attempts = self._attempts[cell.key]
+        has_result = any(attempt.played.outage or attempt.has_failed for attempt in attempts)
+        return cell.is_required and not has_result and len(attempts) < MAX_ATTEMPTS
+
+    def table(self, bugs: Mapping[int, Bug]) -> SurveyTable | None:
+        """`bugs` are the search's failures by number. A search of an earlier release has no table."""
+        if not self._runs:
+            return None
+        _, latest = max(self._runs, key=lambda pair: pair[0].number)  # it knew most about the system
+        pending = sum(map(self.is_pending, latest.cells))
+        return SurveyTable(
+            cells=[self._result(cell, bugs) for cell in latest.cells],
+            episodes=sum(cell.is_required for cell in latest.cells),
+            pending=pending,
+            needs_s=self._time_for(pending) if pending else 0,
+        )
+
+    def _time_for(self, episodes: int) -> int:
+        lengths_s = [attempt.played.seconds for attempts in self._attempts.values() for attempt in attempts]
+        overhead_s = fmean(max(0.0, run.wall_s - reach.seconds) for run, reach in self._runs)
+        return ceil(episodes * fmean(lengths_s or [USUAL_EPISODE_S]) + overhead_s)
+
+    def _result(self, cell: Cell, bugs: Mapping[int, Bug]) -> CellResult:
+        attempts = self._attempts[cell.key]
+        result = CellResult(cell.role, cell.called, cell.column, cell.target, tried=bool(attempts))
+        result.failures = list(_failures_after(attempts, bugs))
+        result.is_expected = not result.failures and any(attempt.has_failed for attempt in attempts)
+        result.had_no_effect = bool(attempts) and not any(attempt.played.complete for attempt in attempts)
+        for attempt in sorted(attempts, key=lambda attempt: not attempt.has_passed):
+            if attempt.played.outage:
+                result.writes_stopped_s, result.for_whole_fault = attempt.played.outage
+                result.run_passed = attempt.has_passed
+                break
+        return result
+
+
+def _failures_after(attempts: Sequence[_Attempt], bugs: Mapping[int, Bug]) -> Iterator[FailureReference]:
+    positions = {(attempt.run.number, attempt.position) for attempt in attempts}
+    for number, bug in bugs.items():
+        findings = [
+            each.finding for each in bug.occurrences if (each.outcome.number, each.finding.episode) in positions
+        ]
+        if findings:
+            yield FailureReference(number, all(finding.has_other_suspects for finding in findings))
+
+
+def survey_table(store: SearchStore, outcomes: Sequence[Outcome]) -> SurveyTable | None:
+    return SurveyResults(outcomes).table(numbered_bugs(outcomes, list(store.reductions.read())))
