@@ -70,12 +70,15 @@ class Deployment:
                 raise CannotRun("Building the node image was interrupted.")
             self.progress.note(detail)
 
+        self.progress.is_building = True
         try:
             with self.phase(phase):
                 return await asyncio.to_thread(build, note)
         except asyncio.CancelledError:
             cancelled.set()
             raise
+        finally:
+            self.progress.is_building = False
 
 
 class FirstStart:

@@ -20,6 +20,7 @@ from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.execution.diagnosis.operations import check_operations
+from raftstorm.harness.execution.diagnosis.roles import check_roles
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
 from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s, wait_whole
@@ -33,7 +34,15 @@ from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, Injection, NoTarget, has_single_target
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.plugins.system import PROBE_KEY, READY, UNAVAILABLE, LocatesKeys, RunsClientProgram, System
+from raftstorm.harness.plugins.system import (
+    PROBE_KEY,
+    READY,
+    UNAVAILABLE,
+    LocatesKeys,
+    RunsClientProgram,
+    System,
+    traits,
+)
 from raftstorm.harness.run.config.plan import Plan, find_limitations
 from raftstorm.harness.run.driver.coordinator import describe_status
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
@@ -138,6 +147,8 @@ class _Diagnosis:
         target = self.nodes[serving if serving in client_nodes else client_nodes[0]]
         async for check in check_operations(self.world, self.system, target):
             yield check
+        async for check in check_roles(self._view(), self.monitor.leadership):
+            yield check
 
         may_inject_faults = bool(self.plan.kinds) and not self.health_problem
         if may_inject_faults and self.monitor.leader() is not None:
@@ -155,6 +166,7 @@ class _Diagnosis:
         item = f"{kind.name} fault on {role}" if role else f"{kind.name} fault"
         if self.health_problem:
             return Check(item, None, f"not tried, because {self.health_problem}")
+        await self.monitor.leadership.find_role_leaders([role], self._view())
         ok, description = await self._try_fault(kind, variant)
         self.health_problem = await self._wait_healthy()
         if self.health_problem:
@@ -231,7 +243,7 @@ class _Diagnosis:
 async def check_leadership(system: System, leadership: Leadership) -> AsyncIterator[Check]:
     """Describes any arrangement other than one leader, as the status polls so far have shown it."""
     leadership.expect_faults()  # later polls no longer show what is normal
-    if leadership.leaderless:
+    if leadership.leaderless and not traits(system).leader_commands:
         yield Check("status", None, "reports no leader; faults choose their targets at random")
     if leadership.several_leaders:
         yield Check("leaders", None, f"{', '.join(leadership.leaders())} lead without any fault. {DECLARE_GROUPS}")

@@ -11,6 +11,7 @@ import raftstorm
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput, CannotRun
+from raftstorm.harness.execution.diagnosis.roles import check_roles
 from raftstorm.harness.nemesis import leadership
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import load_kinds
@@ -196,6 +197,11 @@ def test_the_node_on_which_the_command_succeeds_leads(rounds, leader, monkeypatc
     for claims in rounds:  # noqa: B007 - run_command reads it
         world.run(known.find_role_leaders(["etcd"], replace(VIEW, topology=LED)))
     assert known.refine(VIEW).role_leaders.get("etcd") == leader
+
+    async def diagnose():
+        return {check.item: check.ok async for check in check_roles(replace(VIEW, topology=LED), known)}
+
+    assert world.run(diagnose())["role etcd"] is (leader is not None)
 
 
 @pytest.mark.parametrize(
