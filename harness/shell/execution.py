@@ -75,8 +75,9 @@ async def on_each(
     results = await gather(world, {node: _details_or_error(action) for node, action in actions.items()}, name=name)
     errors = {node: result for node, result in results.items() if isinstance(result, FaultError)}
     result = evidence(results | {node: error.details for node, error in errors.items()}, map(str, errors.values()))
-    result.done = {node: errors[node].done if node in errors else does for node in results}
-    result.obstacles = {node: error.obstacle for node, error in errors.items() if error.obstacle}
+    if errors:  # a caller that rejects a success for its own reasons leaves open what was done
+        result.done = {node: errors[node].done if node in errors else does for node in results}
+        result.obstacles = {node: error.obstacle for node, error in errors.items() if error.obstacle}
     return result
 
 
