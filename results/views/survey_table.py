@@ -91,7 +91,7 @@ class SurveyTable(msgspec.Struct):
         """Yields the roles and then the connections, which have other faults. The first row is the header."""
         for is_connection in (False, True):
             rows: dict[str, dict[str, Shown]] = {}
-            for cell in self.cells:
+            for cell in sorted(self.cells, key=self._row_name):
                 if bool(cell.called) is is_connection:
                     rows.setdefault(self._row_name(cell), {})[plain(cell.fault, MAX_NAME)] = cell.shown
             if rows:
