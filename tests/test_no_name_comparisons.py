@@ -50,7 +50,7 @@ RULES = {
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
             "harness/exploring/real_search/": {"kill", "pause", "power", "terminate", "membership"},
             # A circumstance of an anomaly, and a key in the list of a search's bugs:
-            "results/analysis/triggers.py": {"restart"},
+            "results/analysis/triggers.py": {"restart", "power"},
             "harness/exploring/bug": {"restart", "trigger"},
             "harness/exploring/real_search/reduction.py": {"restart"},
             # Operations on containers, and keys in compose files, histories, evidence and message traces:

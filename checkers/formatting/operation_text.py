@@ -94,12 +94,19 @@ def is_observation(op: Operation) -> bool:
     return op.f in READS or (op.f == "cas" and op.outcome is EventType.OK and not op.matched)
 
 
+def is_delete(op: Operation) -> bool:
+    """A delete is recorded as a write of null."""
+    return op.f == "write" and op.invoke.value is None and op.value is None
+
+
 def verb_phrase(op: Operation) -> str:
     """Describes what an operation did, such as 'dequeued 7' or 'acquired the lock (token 5)'."""
     if op.f == "cas" and is_observation(op):
         return f"found {value(observed_value(op))} instead of {value(op.value[0])}"
     if op.f == "cas":
         return f"replaced {value(op.value[0])} by {value(op.value[1])}"
+    if is_delete(op):
+        return "deleted the value"
     if op.f in REMOVALS and op.value is None:
         return f"found the {'queue' if op.f == 'dequeue' else 'stack'} empty"
     if op.f == "contains":
@@ -114,6 +121,8 @@ def noun_phrase(op: Operation) -> str:
     """Names an operation, such as "process 3's write of 52"."""
     if op.f == "cas":
         return f"process {op.process}'s compare-and-set from {value(op.value[0])} to {value(op.value[1])}"
+    if is_delete(op):
+        return f"process {op.process}'s delete"
     shown = op.value if op.f in READS or op.f in _REGISTER_UPDATES else op.invoke.value
     return f"process {op.process}'s {_NOUNS.get(op.f) or f'{op.f} of {value(shown)}'}"
 

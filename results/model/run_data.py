@@ -20,7 +20,7 @@ from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import BUG_REPORT, RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import mappings, plain
 
@@ -55,6 +55,7 @@ class RunData:
     curve: Curve | None = None
     """The failure probability over time, if `raftstorm pinpoint` has measured it."""
     replay_command: str | None = None
+    bug_report: str = ""
     standalone: bool = False
     """True for a history file that does not belong to a run."""
     timed: bool = True
@@ -97,6 +98,7 @@ def load_run(path: Path) -> RunData:
         logs=_or_note(partial(_logs, folder), [], missing),
         missing=missing,
         replay_command=plain(replay_command(path), 4000) if (path / "run.json").is_file() else None,
+        bug_report=folder.text_of(BUG_REPORT),
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )

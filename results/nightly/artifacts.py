@@ -18,6 +18,7 @@ from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for, replay_command
+from raftstorm.results.storage.store import BUG_REPORT as BUG_REPORT
 
 FOLDER: Final = "failures"
 MAX_BYTES: Final = 19_000_000
@@ -25,7 +26,6 @@ MAX_BYTES: Final = 19_000_000
 REPORT: Final = "report.html"
 REPRODUCER: Final = "reproducer.toml"
 """The experiment file, with its schedule, in the directory of a reduced run."""
-BUG_REPORT: Final = "bug-report.md"
 REPLAY_FILES: Final = ("run.json", "verdict.json", "history.jsonl", "schedule.toml", REPRODUCER, BUG_REPORT)
 OMITTED: Final = "messages.jsonl"
 """This file is large, and a replay recreates it."""

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -32,14 +31,14 @@ from raftstorm.results.views.headline import Headline, headline
 MAX_FAULTS: Final = 6
 MAX_LOG_LINES: Final = 5
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")
-_FILE_OPTIONS: Final = {
-    "compose": "the services and their configuration",
-    "compose-override": "changes to the services",
-    "system": "the client, with the request that each operation sends",
-    "plugin": "an extension of the test",
-    "inventory": "the machines",
-    "server": "the server's executable",
-}
+_FILE_OPTIONS: Final = (
+    ("compose", "the services and their configuration"),
+    ("compose-override", "changes to the services"),
+    ("system", "the client, with the request that each operation sends"),
+    ("plugin", "an extension of the test"),
+    ("inventory", "the machines"),
+    ("server", "the server's executable"),
+)
 _EXPECTED: Final = {
     Harm.WRONG_DATA: "A request that was acknowledged has taken effect and is not undone, and one that was refused has "
     "no effect. A request may fail or time out during a fault, but must not return a wrong result.",
@@ -60,15 +59,7 @@ def write_bug_report(folder: RunFolder, failure: Failure) -> None:
 
 
 def stored_bug_report(run: Path | None) -> str:
-    return _read(run / BUG_REPORT) if run else ""
-
-
-def _read(path: Path) -> str:
-    """Returns a file's text if it exists. Someone else may have made the run, so a link is not followed."""
-    with suppress(OSError):
-        if path.is_file() and not path.is_symlink():
-            return path.read_text("utf-8", "replace")
-    return ""
+    return RunFolder(run).text_of(BUG_REPORT) if run else ""
 
 
 def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
@@ -168,7 +159,7 @@ def _observed(found: Headline, anomaly: StoredAnomaly) -> Iterator[str]:
     yield escape(found.sentence)
     if anomaly.key is not None:
         yield escape(f"A process is one client, and {anomaly.key} is one of the test's keys.")
-    yield _bullets(f"At {event.when}, {event.node} {event.predicate}" for event in found.events)
+    yield _bullets(f"At {event.when}, {event.subject} {event.predicate}" for event in found.events)
     if found.cause and found.cause[0].time is not None:  # otherwise it only says that no more is known
         yield escape(f"{found.cause_text}.")
     yield from (escape(f"{caveat}.") for caveat in (*found.caveats, *found.limitations))
@@ -189,12 +180,12 @@ def _logs(found: Headline, anomaly: StoredAnomaly, logs: Mapping[str, str]) -> I
 
 
 def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
-    reproducer = _read(folder.path / REPRODUCER)
+    reproducer = folder.text_of(REPRODUCER)
     if not reproducer:
         return
     yield escape(f"The test, and how often it fails: {evidence.run.get('shrunk')}.")
     files = [f"{REPRODUCER}: the options and the faults, as below"]
-    for option, content in _FILE_OPTIONS.items():
+    for option, content in _FILE_OPTIONS:
         value = evidence.options.get(option)
         is_bundled = option == "system" and ".py" not in str(value)
         if value and not is_bundled:

@@ -82,8 +82,8 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
         if heading.title:  # a search's list is shown as the search shows it
             example = heading.example
             lines += [heading.title, f"  {title(example.failure, comparison)}: {plain(example.group.brief, 300)}"]
-            facts = {"cause": plain(example.cause, 600), "trigger": plain(example.trigger, 600)}
-            lines += [f"    {label}: {text}" for label, text in facts.items() if text]
+            facts = {"Cause": plain(example.cause, 600), "Trigger": plain(example.trigger, 600)}
+            lines += [f"    {label.lower()}: {text}" for label, text in facts.items() if text]
             lines += [f"  {line}" for line in _next_steps(example)]
             lines += [f"  {further_symptom(failure, comparison)}" for failure in heading.further]
         elif position < MAX_DETAILED:

@@ -24,6 +24,8 @@ NOT_KNOWN = "not-known"
 """The claim says that nothing explains the anomaly."""
 REDUCED = "reduced"
 """The claim gives the schedule to which the run was reduced."""
+CANDIDATES = "candidates"
+"""The claim begins a list of faults, any of which may be the cause."""
 FAILURE = "failure"
 """The event is the failure itself, rather than something that led to it."""
 CAVEAT = "caveat"
@@ -32,6 +34,7 @@ LIMITATION = "limitation"
 FRAME = "frame"
 
 MAX_EVENTS = 5
+MAX_CONTEXT = 3
 MAX_SENTENCES = 2
 
 
@@ -86,6 +89,10 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
         return f"{self.moment.earliest / 1e9:.2f}-{self.moment.latest / 1e9:.2f} s"
 
     @property
+    def subject(self) -> str:
+        return self.node or "the system"  # a user's fault need not name its targets
+
+    @property
     def predicate(self) -> str:
         """The words of an event that follow its node's name."""
         is_quoted_log_line = self.log_line and not self.fact
@@ -93,10 +100,10 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
 
     def as_event(self) -> str:
         """Formats a claim of an account, such as "4.20 s n1 was paused until 6.0 s"."""
-        return f"{self.when} {self.node} {self.predicate}"
+        return f"{self.when} {self.subject} {self.predicate}"
 
     def as_sentence(self) -> str:
-        return f"{str(self.moment).capitalize()}, {self.node} {self.predicate}"
+        return f"{str(self.moment).capitalize()}, {self.subject} {self.predicate}"
 
 
 class Cause(msgspec.Struct, frozen=True, kw_only=True):
@@ -126,6 +133,11 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
         return any(claim.fact == NOT_KNOWN for claim in self.claims)
 
     @property
+    def needs_shrinking(self) -> bool:
+        """True if only further runs can show which fault is to blame."""
+        return any(claim.fact in (NOT_KNOWN, CANDIDATES) for claim in self.claims)
+
+    @property
     def sentences(self) -> list[tuple[Claim, ...]]:
         """The claims of each sentence. A claim whose text starts with ". " begins a new one."""
         begins = [position for position, claim in enumerate(self.claims) if claim.text.startswith(". ")]
@@ -139,7 +151,8 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def events(self) -> tuple[Claim, ...]:
         """The most relevant events of the account, in order of time, but with the failure itself last."""
-        relevant = (self.account or self.log_lines)[:MAX_EVENTS]
+        operations = sum(event.operation is not None for event in self.account)  # a counterexample is shown whole
+        relevant = (self.account or self.log_lines)[: max(MAX_EVENTS, operations + MAX_CONTEXT)]
         return tuple(sorted(relevant, key=lambda event: (event.fact == FAILURE, event.moment_ns)))
 
 

@@ -42,6 +42,7 @@ LATEST: Final = "latest"
 FORMAT: Final = 1
 """The format version of run directories (see format_versions.py)."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
+BUG_REPORT: Final = "bug-report.md"
 
 
 @dataclass(frozen=True)
@@ -121,6 +122,14 @@ class RunFolder:
         files = [(file, file.stem.rpartition("-")[2]) for file in self.path.glob("nodes/*/assertions-*.jsonl")]
         ordered = sorted((int(start), file) for file, start in files if start.isdecimal())
         return [Output(file.parent.name, start, file.read_text("utf-8", "replace")) for start, file in ordered]
+
+    def text_of(self, name: str) -> str:
+        """Returns the text of an optional file. Someone else may have made the run, so a link is not followed."""
+        path = self.path / name
+        with suppress(OSError):
+            if path.is_file() and not path.is_symlink():
+                return path.read_text("utf-8", "replace")
+        return ""
 
     def save_run(self, run: Mapping[str, Any]) -> None:
         self._save("run.json", {"format": FORMAT, **run})

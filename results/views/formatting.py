@@ -8,6 +8,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
@@ -94,7 +95,7 @@ def describe_verdict(verdict: StoredVerdict | None) -> tuple[str, str]:
 
 def label(operation: Operation) -> str:
     """Formats an operation as its client saw it: "write 52", "read → 41", "cas 3→4 saw 7" or "read failed"."""
-    text = f"{plain(operation.f, 20)} {value_text(operation)}".strip()
+    text = "delete" if is_delete(operation) else f"{plain(operation.f, 20)} {value_text(operation)}".strip()
     if operation.outcome is EventType.FAIL:
         return f"{text} failed"
     return f"{text} ?" if operation.outcome is EventType.INFO else text

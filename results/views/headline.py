@@ -15,6 +15,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
+from raftstorm.results.analysis.triggers import MISSED_DELETE
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
 from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
@@ -140,6 +141,8 @@ def anomaly_title(anomaly: StoredAnomaly) -> str:
         return _VIOLATION_TITLES[kind]
     if is_declared_failure(anomaly):
         return "Failure logged"
+    if anomaly.details.get(MISSED_DELETE):
+        return "Deleted value returned"
     if "returned_ns" in anomaly.details:
         return f"Temporarily missing {kind.removeprefix('lost-')}"
     if kind in _SESSION_GUARANTEES:

@@ -212,6 +212,11 @@ def check_fault_on(node, fault, claim, run):
         totals = [each["lost_bytes"] + each.get("kept_bytes", 0) for each in seen.get("files", ())]
         if int(amounts[2].replace(",", "")) not in totals:
             yield f"its files had {totals} unsynced bytes"
+    if files := re.search(r"unsynced data was lost in (.*?)(?:, and renaming|$)", words):
+        lost = [each["path"] for each in seen.get("files", ()) if each["lost_bytes"]]
+        names = [name for name in re.split(", | and ", files[1]) if not re.match(r"[\d,]+ (other|unnamed) file", name)]
+        if not lost or not all(any(path.endswith(name) for path in lost) for name in names):
+            yield f"the files that lost data are {lost}"
     if HALTED.search(words) and "forced" not in seen and seen.get("state") in ("gone", "T"):
         stated = re.search(r"paused until (?:at least )?(\d+\.\d) s", words)
         end = round((float(stated[1]) - 0.05) * S) if stated else fault.healing
@@ -237,6 +242,12 @@ def check_silence(node, begin, end, run):
 def check_unconfirmed(claim, run):
     if run.faults[claim.get("fault")].is_confirmed or "never confirmed" not in claim["text"]:
         yield "the fault's state is misreported"
+
+
+def check_candidates(claim, run):
+    count = int(re.search(r"\d+", claim["text"])[0])
+    if not 2 <= count <= len(run.faults):
+        yield f"the run had {len(run.faults)} faults"
 
 
 def check_no_fault(claim, run):
@@ -334,6 +345,7 @@ FACTS = {
     **dict.fromkeys(("leader", "served-by-leader"), check_leader),
     "fault": check_fault,
     "unconfirmed-fault": check_unconfirmed,
+    "candidates": check_candidates,
     "no-fault": check_no_fault,
     "not-known": check_not_known,
     "cut-off": check_cut_off,

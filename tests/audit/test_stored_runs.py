@@ -59,6 +59,11 @@ def test_false_statements_of_release_0_7_are_found(name, problem):
         ("openraft-crash-after-trigger", "Done received snapshot chunk", "not known"),
         ("openraft-crash-text", "cannot restart: Log id is not consecutive when append", "StorageError"),
         ("seaweedfs-power-without-effect", "filer lost power", "ineffective"),
+        ("postfix-power-blamed-on-disk", "relay lost power. relay last responded at 6.6 s", "slow disk"),
+        ("mosquitto-one-fault", "central was shut down gracefully, the only fault", "not known"),
+        ("seaweedfs-lost-delete", "Deleted value returned", "write of null"),
+        ("seaweedfs-lost-delete", "s filer acknowledged delete of", "Stale read"),
+        ("seaweedfs-lost-delete", "unsynced data was lost in data/filerldb2/00/000001.log", "not known"),
         ("huey-lost-job", "worker was shut down gracefully", "was stopped"),
     ],
 )

@@ -231,7 +231,7 @@ def checked_facts(scenario, seed, *, indexes):
     for cause in run.verdict.causes:
         assert "the analysis failed" not in cause.text
         for claim in cause.claims:
-            assert claim.fact in ("", "not-known", *HYPOTHESES) or is_true(claim, run), (
+            assert claim.fact in ("", "not-known", "candidates", *HYPOTHESES) or is_true(claim, run), (
                 scenario,
                 seed,
                 indexes,
@@ -294,13 +294,13 @@ def dense_schedule(guilty, position):
         ("no sync", ("kill", {"nodes": ["n1", "n2", "n3", "n4", "n5"]}), 45),
     ],
 )
-def test_of_many_faults_the_guilty_one_is_named_and_no_later_one(scenario, guilty, position, tmp_path):
+def test_of_many_faults_the_guilty_one_comes_first_and_no_later_one_is_listed(scenario, guilty, position, tmp_path):
     (path := tmp_path / "schedule.toml").write_text(dense_schedule(guilty, position))
     options = {"schedule": str(path), "nemesis": "none", "nemesis-interval": None}
     run = Run(SCENARIOS[scenario] | options, 1, indexes=False)
     assert sum(fault.effective for fault in run.model.faults) > 50
     cause = run.verdict.cause
-    assert {claim.fault for claim in cause.brief if claim.fault} == {f"f{position}"}, cause.text
+    assert next(claim.fault for claim in cause.brief if claim.fault) == f"f{position}", cause.text
     assert max(int(event.fault[1:]) for event in cause.events if event.fault) == position, cause.events
 
 

@@ -80,7 +80,7 @@ def test_a_loss_comes_after_a_failover_only_if_it_was_written_near_one(kind, fau
         ("stale-read", {"partition": 1, "disk": 20}, "", "disk fault", "disk fault"),
         ("lost", {"partition": 11, "power": 20}, "", "unknown trigger", "power failure"),
         ("lost", {"partition": 11, "power": 20}, "deposed-leader", "network or process fault", "failover"),
-        ("lost", {"partition": 11, "power": 20}, "lost-in-power-loss", "power failure", "power failure"),
+        ("lost", {"partition": 1, "power": 11}, "lost-in-power-loss", "power failure", "power failure"),
         ("stale-read", {"partition": 1, "power": 5}, "", "unknown trigger", "power failure"),
     ],
 )
@@ -140,18 +140,9 @@ def test_a_pattern_that_hides_a_failure_without_faults_gets_a_warning_unless_it_
     assert no_fault_warning("lost", ["failover"]) is no_fault_warning("lost after no fault", ["no fault"]) is None
 
 
-@pytest.mark.parametrize(
-    ("at_s", "error", "after"),
-    [
-        (9, "no-effect: too fast", "fault"),
-        (1, "no-effect: x", "no fault"),
-        (31, "no-effect: x", "no fault"),
-        (9, "no-target", "no fault"),
-    ],
-)
-def test_a_fault_whose_effect_was_not_verified_still_came_before_a_loss(at_s, error, after):
-    [anomaly] = checked("lost", {"partition": at_s}, error=error)[0]["anomalies"]
-    assert anomaly["details"]["after"][0] == after
+def test_a_fault_that_was_not_injected_is_no_candidate():
+    [anomaly] = checked("lost", {"partition": 9}, error="no-target")[0]["anomalies"]
+    assert anomaly["details"]["after"] == ["no fault"]
 
 
 def details_of(operations, faults):
@@ -198,7 +189,11 @@ def test_the_suspect_is_what_kept_the_reader_away_from_the_write_and_never_a_bac
 def test_slow_links_remain_a_background_if_a_fault_follows_them():
     operations = [(1, "n1", "write", 1), (10, "n1", "write", 2), (50, "n1", "read", 1)]
     pauses = [(at_s, at_s + 1, Effect.PAUSES_PROCESS, ["n2"]) for at_s in (20, 30, 45)]
-    assert details_of(operations, [SLOW_LINKS, *pauses])["suspect"] == "f4"
+    assert details_of(operations, [SLOW_LINKS, *pauses])["after"] == [
+        "fault",
+        "network or process fault",
+        "pauses-process",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -261,9 +256,12 @@ POWER = (Effect.STOPS_PROCESS, Effect.LOSES_UNSYNCED_DATA)
     ],
 )  # fmt: skip
 def test_the_class_of_a_crash_at_20_s(faults, circumstance, trigger):
+    def shape(effects):
+        return {"shape": "eio"} if Effect.IMPAIRS_DISK in effects else {}
+
     events = [
-        {"time": time_s * NS, "type": type, "value": {"action": action, "targets": [node]}, "process": "nemesis"}
-        | {"f": effects[-1].value, "fault": f"f{number}", "effects": [*effects]}
+        {"time": time_s * NS, "type": type, "value": {"action": action, "targets": [node], **shape(effects)}}
+        | {"process": "nemesis", "f": effects[-1].value, "fault": f"f{number}", "effects": [*effects]}
         for number, (at_s, effects, node) in enumerate(faults, start=1)
         for time_s, action in ((at_s, "begin"), (at_s + 1, "end"))
         for type in ("invoke", "ok")
@@ -272,5 +270,8 @@ def test_the_class_of_a_crash_at_20_s(faults, circumstance, trigger):
     anomaly = {"checker": "exits", "kind": "node-failed", "text": "", "details": {"node": "n1", "time": 20 * NS}}
     cause = {"rule": "", "text": "", "anomalies": [0], "claims": [], "circumstance": circumstance}
     verdict = {"verdict": "invalid", "anomalies": [anomaly], "cause": cause}
-    [anomaly] = with_circumstances(verdict, Evidence.of(history, {}, {}, []))["anomalies"]
+    starts = (19.5, 21) if circumstance else ()
+    exits = [{"node": "n1", "code": 1, "started": int(at_s * NS), "time": int((at_s + 0.5) * NS)} for at_s in starts]
+    polls = [{"time": 17 * NS, "node": "n1", "role": "follower"}]
+    [anomaly] = with_circumstances(verdict, Evidence.of(history, {}, {"exits": exits}, polls))["anomalies"]
     assert class_of(anomaly["details"]["after"]) == trigger

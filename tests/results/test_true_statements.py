@@ -86,8 +86,8 @@ def test_a_fault_that_the_write_survived_is_not_blamed():
     seen = done(6000, 6010, "read", [7], node="n3", index=None)
     power, kill = hit("power", 1100, 2000, "n1"), [replace_id(each) for each in hit("kill", 7000, 7500, "n5")]
     cause = cause_of(run_with([ADD, seen, MISSED, power, kill], STEADY), "lost", 0, 2)
-    assert cause.is_missing
-    assert [event.fault or event.node for event in cause.events] == ["n3", "f2", "n2"]
+    assert [claim.fault for claim in cause.claims] == ["f2"]
+    assert [event.fault or event.node for event in cause.events] == ["n1", "n3", "f2", "n2"]
 
 
 def replace_id(event):

@@ -25,7 +25,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
 )
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 
-MAX_DOUBLINGS: Final = 4
+MAX_DOUBLINGS: Final = 7
 
 
 @dataclass(frozen=True)
@@ -43,6 +43,8 @@ class EpisodeCandidates:
         suspects = [position for position in self.parts(whole) if not episodes[position].is_background]
         backgrounds = [position for position, episode in enumerate(episodes) if episode.is_background]
 
+        if deciding := self.recording.deciding_episodes():
+            yield replace(self._repeat(deciding[:2], self.trial_s), final_restart=False)
         if not self.recording.needs_faults:
             yield without_faults(self.recording)
         if backgrounds:  # if the likeliest episode fails without them, no later trials are needed to remove them
@@ -80,14 +82,19 @@ class EpisodeCandidates:
         seconds = schedule_of(candidate, self.recording).time_limit_s
         if attempt > 0:  # the candidate may have been lucky to fail in so little time
             seconds *= REPEATS
-        return self._repeat(parts, seconds, candidate.substitute)
+        return replace(self._repeat(parts, seconds, candidate.substitute), final_restart=candidate.final_restart)
 
     def shorter(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
-        """Yields the candidate with a quarter of its repetitions, but with at least about REPEATS faults."""
+        """Yields the candidate with a quarter of its repetitions, and without its final restart.
+
+        It keeps about REPEATS faults, against bad luck, unless the recorded run had fewer."""
         faults_per_episode = max((len(episode.faults) for episode in episodes_of(candidate, self.recording)), default=1)
-        repeats = max(ceil(REPEATS / faults_per_episode), ceil(candidate.repeats / 4))
+        fewest = min(ceil(REPEATS / faults_per_episode), len(self.recording.episodes))
+        repeats = max(fewest, ceil(candidate.repeats / 4))
         if 2 * repeats <= candidate.repeats:
             yield replace(candidate, repeats=repeats)
+        if candidate.final_restart:
+            yield replace(candidate, final_restart=False)
 
     def more_reliable(self, accepted: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
         """Yields the last accepted candidate with ever more repetitions."""

@@ -17,7 +17,6 @@ from raftstorm.checkers.history import History
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.targets import LEADER
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT
 from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata
 from raftstorm.harness.schedules import Script, ScriptedFault, script_from_history
@@ -62,19 +61,6 @@ class RecordedFault:
     def id(self) -> str:
         """The fault's id in the history, such as "f3", with which its note begins."""
         return self.by_name.note.partition(" ")[0]
-
-    @property
-    def hits_leader(self) -> bool:
-        """True if the fault singles out the leader."""
-        exact = self.by_role.exact or {}
-        if "nodes" in exact:
-            return _is_names(exact["nodes"]) and LEADER in exact["nodes"]
-        if links := _lists_of_names(exact.get("links")):
-            # A fault between just two nodes singles out neither.
-            nodes = {node for link in links for node in link}
-            return len(nodes) > 2 and all(LEADER in link for link in links)
-        smallest_group = min(_lists_of_names(exact.get("groups")), key=len, default=[])
-        return LEADER in smallest_group
 
 
 def read_timeline(

@@ -1,4 +1,4 @@
-"""Reads a failing run for the shrinker, and ranks its faults by how likely they are to have caused the failure.
+"""Reads a failing run for the shrinker, and orders its faults, beginning with the candidates of its anomalies.
 
 A `Recording` has up to two views of a run's faults, and the shrinker works on one of them:
 
@@ -15,11 +15,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from math import ceil, exp
+from math import ceil, inf
 from statistics import median
 from typing import Final, NamedTuple
 
-from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
@@ -43,43 +42,24 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.harness.schedules.timeline import TimedCommand
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
-from raftstorm.results.analysis.triggers import SUSPECT
-from raftstorm.results.storage.claims import Cause, Claim
+from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
-from raftstorm.results.storage.untrusted_values import plain, whole
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.untrusted_values import listing, plain, whole
 
-AFTERMATH_S: Final = 3.0
-"""Suspicion falls by a factor of e for every such period between the end of a fault and an anomalous operation."""
-PRELUDE_S: Final = 1.0
-"""The same for a fault that begins after the operation, and may lose what it wrote."""
 MIN_EPISODES: Final = 4
 """A schedule whose episodes have no names is shrunk by episodes only if it has this many."""
 MIN_STEP_S: Final = 0.5
 """The least time from one injection or healing to the next. It corrects an episode that a crash has cut short."""
-LEADER_WEIGHT: Final = 2.0
-"""A fault that hits the leader is this many times as suspect as one that spares it."""
-
-
-class _Suspicion(NamedTuple):
-    """A sort key for faults. The greatest is the likeliest cause of the failure."""
-
-    is_in_cause: bool
-    weighted_closeness: float
-    weighted_duration_s: float
+ON_DISK: Final = frozenset({Effect.LOSES_UNSYNCED_DATA, Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES})
 
 
 class _EpisodeFault(NamedTuple):
     episode_position: int
     schedule_id: str
-
-
-def _closeness(fault: RecordedFault, time_s: float) -> float:
-    """Returns 1 for a time during the fault, and less the further it is from the fault."""
-    if time_s < fault.at_s:
-        return exp((time_s - fault.at_s) / PRELUDE_S)
-    return exp(min(0.0, fault.until_s - time_s) / AFTERMATH_S)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -101,25 +81,23 @@ class Recording:
     """For some kinds of fault, a variant that a trial may use even if the run did not."""
     needs_faults: bool = False
     """True if a trial without faults would be wasted."""
-
-    # The evidence for the ranking
-    anomaly_times_s: Sequence[float] = ()
-    """When the operations of the failure's anomalies completed, starting with the clearest anomaly."""
-    ids_in_cause: frozenset[str] = frozenset()
-    """For ranking faults: the history ids that the claims of the failure's cause name."""
-    ids_in_report: Sequence[str] = ()
-    """For ranking episodes: all history ids that the report of the failure names, the likeliest cause first."""
+    related_ids: Sequence[str] = ()
+    """The history ids of the faults that may have caused the failure, the likeliest first."""
+    disk_ids: frozenset[str] = frozenset()
+    """The history ids of all power and disk faults. That of the final restart is empty."""
+    failed_s: float = inf
+    """When the failure first showed."""
 
     def suspects(self) -> list[int]:
-        """Returns the positions of all faults, starting with the most likely cause of the failure."""
-        positions = range(len(self.faults))
-        return sorted(positions, key=lambda position: self._suspicion(self.faults[position]), reverse=True)
+        """Returns the positions of all faults: the related ones, the latest before the failure, and then the rest."""
+        related = [*map(scripted_id, self.related_ids)]
 
-    def _suspicion(self, fault: RecordedFault) -> _Suspicion:
-        times_s = self.anomaly_times_s
-        closeness = sum(_closeness(fault, time_s) for time_s in times_s) / max(len(times_s), 1)
-        weight = LEADER_WEIGHT if fault.hits_leader else 1.0
-        return _Suspicion(fault.id in self.ids_in_cause, weight * closeness, weight * (fault.until_s - fault.at_s))
+        def rank(position: int) -> tuple[int, bool, float]:
+            fault = self.faults[position]
+            name = scripted_id(fault.id)
+            return related.index(name) if name in related else len(related), fault.at_s > self.failed_s, -fault.at_s
+
+        return sorted(range(len(self.faults)), key=rank)
 
     def with_prerequisites(self, positions: Iterable[int]) -> frozenset[int]:
         """Returns the positions of these faults, and of the other faults that they need.
@@ -135,18 +113,22 @@ class Recording:
 
     def suspect_episodes(self) -> list[int]:
         """Returns the positions of all episodes. Each ranks as high as its most suspect fault."""
-        failed_s = max(self.anomaly_times_s[:2], default=self.length_s)  # roughly the end of the clearest anomaly
-        ranked_faults = [self.faults[position] for position in self.suspects()]
-        ids_before_failure = [fault.id for fault in ranked_faults if fault.at_s <= failed_s]
-        ids_after_failure = [fault.id for fault in ranked_faults if fault.at_s > failed_s]
-        ranking = self._find_in_episodes([*self.ids_in_report, *ids_before_failure, *ids_after_failure])
+        ranking = self._find_in_episodes([*self.related_ids, *(self.faults[each].id for each in self.suspects())])
         ranking += self._faults_of_episodes(range(len(self.episodes)))  # adds the faults that never took effect
         return list(dict.fromkeys(fault.episode_position for fault in ranking))
+
+    def deciding_episodes(self) -> list[int]:
+        """If a power or disk fault may be to blame, returns the related episodes without any. They decide the class."""
+        if self.disk_ids.isdisjoint(self.related_ids):
+            return []
+        on_disk = {fault.episode_position for fault in self._find_in_episodes(self.disk_ids)}
+        related = dict.fromkeys(fault.episode_position for fault in self._find_in_episodes(self.related_ids))
+        return [each for each in related if each not in on_disk and not self.episodes[each].is_background]
 
     def substitute_episodes(self) -> list[ScriptedEpisode]:
         """Returns up to two new episodes of one fault each, which may fail more often than the recorded episodes."""
         substitutes = []
-        reported = self._find_in_episodes(self.ids_in_report)
+        reported = self._find_in_episodes(self.related_ids)
 
         # The first reported fault without the rest of its episode, if that fault takes a node away.
         if reported:
@@ -203,17 +185,18 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, anomaly_ind
     `anomaly_indexes` selects the verdict's anomalies to explain. The default is all like `target`."""
     run = folder.run()
     history = folder.history()
-    anomalies, cause = _read_failure(folder, target, anomaly_indexes)
+    evidence = Evidence.of(history, run=run, statuses=folder.statuses())
+    related_ids, failed_ns = _read_failure(folder, target, anomaly_indexes, evidence)
     begins_ns, ends_ns = fault_period(run, history, parse_options(run))
-    times_ns = [time_ns for time_ns in _times_of(anomalies, history) if begins_ns <= time_ns <= ends_ns]
-    ids_in_cause = _ids_in_cause(cause.claims, history) if cause else frozenset()
 
     faults, loads = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
     points = read_crash_points(folder.path)
     operations = replay.script.operations if replay.script else ()
     return Recording(
         faults=[
-            replace(fault, pinned_steps=pinned_steps(fault.id, fault.steps, ids_in_cause, history, points))
+            replace(
+                fault, pinned_steps=pinned_steps(fault.id, fault.steps, frozenset(related_ids[:1]), history, points)
+            )
             for fault in faults
         ],
         # A schedule with conditions has a generous time limit, and ends before it.
@@ -223,51 +206,28 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, anomaly_ind
         operations=operations,
         # Scripted operations belong to particular workloads and clients, so those settings must stay.
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.workload),
-        anomaly_times_s=[(time_ns - begins_ns) / NS for time_ns in times_ns],
-        ids_in_cause=ids_in_cause,
+        related_ids=related_ids,
+        disk_ids=frozenset(fault.id for fault in evidence.disruptions if fault.in_force and fault.effects & ON_DISK),
+        failed_s=(failed_ns - begins_ns) / NS,
         effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
-        ids_in_report=_ids_in_report(anomalies, cause),
     )
 
 
 def _read_failure(
-    folder: RunFolder, target: Failure, anomaly_indexes: Sequence[int]
-) -> tuple[list[StoredAnomaly], Cause | None]:
-    """Returns a failure's anomalies and their first cause. Later causes may be about another, similar symptom."""
+    folder: RunFolder, target: Failure, anomaly_indexes: Sequence[int], evidence: Evidence
+) -> tuple[list[str], int]:
+    """Returns the candidates of a failure's anomalies, beginning with the shortest list, and when the first showed."""
     verdict = decode_verdict(folder.verdict())
+    if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # earlier releases stored none
+        verdict = decode_verdict(with_circumstances(folder.verdict() or {}, evidence))
     if not anomaly_indexes:
         symptoms = signatures(folder.run(), verdict)
         anomaly_indexes = [index for index, symptom in symptoms.items() if is_same_failure(symptom, target)]
-    causes = (cause for cause in verdict.causes if set(cause.anomalies).intersection(anomaly_indexes))
-    return [verdict.anomalies[index] for index in anomaly_indexes], next(causes, None)
-
-
-def _times_of(anomalies: Sequence[StoredAnomaly], history: History) -> Iterator[int]:
-    """Yields when the operations of the anomalies completed, or when a server failed."""
-    completed = {op.invoked: (op.completion or op.invoke).time for op in history.operations}
-    for anomaly in anomalies:
-        yield from (completed[index] for index in anomaly.operations if index in completed)
-        if (time_ns := whole(anomaly.details.get("time"))) is not None:
-            yield time_ns
-
-
-def _ids_in_cause(claims: Sequence[Claim], history: History) -> frozenset[str]:
-    """Returns the ids of the faults that a cause names, and of their triggers: a schedule has only the trigger."""
-    named_ids = frozenset(claim.fault for claim in claims if claim.fault)
-    values = [event.value for event in history.nemesis if event.fault in named_ids]
-    trigger_ids = {value[TRIGGERED_BY] for value in values if isinstance(value, dict) and TRIGGERED_BY in value}
-    return named_ids | trigger_ids
-
-
-def _ids_in_report(anomalies: Sequence[StoredAnomaly], cause: Cause | None) -> list[str]:
-    """Returns the fault that the first anomaly followed, and then those in the cause's claims and list of events."""
-    faults = []
-    if anomalies and anomalies[0].details.get(SUSPECT):
-        faults.append(plain(anomalies[0].details[SUSPECT], 40))
-    if cause:
-        faults += [claim.fault for claim in (*cause.claims, *cause.account) if claim.fault]
-    return list(dict.fromkeys(faults))
+    details = [verdict.anomalies[index].details for index in anomaly_indexes]
+    candidates = sorted((listing(each[CANDIDATES]) for each in details), key=len)
+    failed_ns = min((whole(each.get(FAILED_BY)) or 0 for each in details), default=evidence.end_ns)
+    return list(dict.fromkeys(str(name) for names in candidates for name in names)), failed_ns
 
 
 def _played_episodes(script: Script, history: History, ends_ns: int) -> list[ScriptedEpisode]:

@@ -6,7 +6,7 @@ A *candidate* is a part of the recorded run, and a *trial* is one run of a candi
 1. Reproduce: try guesses, such as the most suspect fault alone, until one fails.
 2. Remove faults or episodes by delta debugging.
 3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can.
-4. Shorten the schedule.
+4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
 5. Measure its failure rate in fresh trials, because the earlier steps favour candidates that were lucky. If the rate
    is low, measure ever longer candidates instead.
 6. Remove settings from a reliable candidate, and measure again.
@@ -18,6 +18,7 @@ from collections import defaultdict
 from collections.abc import Iterable, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from itertools import zip_longest
+from math import ceil, log
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -50,7 +51,8 @@ CONFIRMATIONS: Final = 2
 """A shorter candidate must fail this many times in a row. A few seconds are not worth a less reliable test."""
 RELIABLE_SHARE: Final = 0.75
 """A candidate is reliable if it fails in this share of its measured runs."""
-MAX_MEASUREMENTS: Final = 6
+WANTED_RATE: Final = 0.9
+MAX_MEASUREMENTS: Final = 8
 """The most candidates that are measured."""
 
 STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
@@ -159,7 +161,10 @@ class RealShrinker:
         candidate = self._best_candidate()
         rate = self._rate(candidate)
         trials = self._trials_of[candidate]
+        if not any(trial.reproductions for trial in trials):  # it was cut, and there was no time to run it
+            trials = [result.trial for result in self._trials_with_any_repeats(candidate)]
         example = next(trial for trial in reversed(trials) if trial.reproductions)
+        example = example._replace(schedule=self._schedule(candidate))
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
         return Shrunk(example.schedule, rate, example, trials, needs_strict_power)
@@ -247,6 +252,8 @@ class RealShrinker:
 
     def _shorten(self) -> None:
         self.progress.begin("reducing time")
+        if (needed := self._needed_repeats(self._smallest)) and needed < self._smallest.repeats:
+            self._accept(replace(self._smallest, repeats=needed))  # it needs no trial: a longer one has failed by then
         while self._schedule(self._smallest).time_limit_s > self.short_enough_s:
             for candidate in self._proposer.shorter(self._smallest):
                 is_untried = not self._trials_of[candidate]
@@ -255,6 +262,25 @@ class RealShrinker:
                     break
             else:  # no shorter candidate was accepted
                 return
+
+    def _trials_with_any_repeats(self, candidate: FaultSelection) -> list[CandidateTrial]:
+        alike = [other for other in self._trials_of if replace(other, repeats=candidate.repeats) == candidate]
+        return [CandidateTrial(other, trial) for other in alike for trial in _conclusive(self._trials_of[other])]
+
+    def _needed_repeats(self, candidate: FaultSelection) -> int:
+        """Returns how many repetitions fail at WANTED_RATE, or 0 if no trial shows in which of them it failed."""
+        played = failed = 0
+        for other, trial in self._trials_with_any_repeats(candidate):
+            episodes = sum(not episode.is_background for episode in trial.schedule.episodes)
+            positions = [each.finding.episode for each in trial.reproductions if each.finding.episode is not None]
+            if not trial.reproductions:
+                played += other.repeats
+            elif positions and episodes:
+                played += min(positions) * other.repeats // episodes + 1
+                failed += 1
+        if not failed:
+            return 0
+        return 1 if failed == played else ceil(log(1 - WANTED_RATE) / log(1 - failed / played))
 
     # Step 5: measuring failure rates
 
@@ -274,6 +300,8 @@ class RealShrinker:
             if self._is_reliable(candidate):
                 return candidate
         best = max(finalists, key=lambda candidate: self._rate(candidate).failed)
+        if all(result.trial.reproductions for result in self._trials_with_any_repeats(best)):
+            return best
         # It is unreliable, so it gets back any repetitions that step 4 has removed.
         same_but_for_repeats = [earlier for earlier in self._accepted if replace(earlier, repeats=best.repeats) == best]
         return max([best, *same_but_for_repeats], key=lambda candidate: candidate.repeats)
@@ -284,6 +312,8 @@ class RealShrinker:
         finalists = list(dict.fromkeys([self._smallest, *larger]))[:MAX_MEASUREMENTS]
         for candidate, fallback in zip_longest(finalists, finalists[1:]):
             has_measured_one = bool(self._measurement_trials)  # the first gets whatever time is left
+            if has_measured_one and fallback and candidate.repeats < self._needed_repeats(candidate):
+                continue
             if has_measured_one and not self._request_measurement(candidate):
                 break
             self._measure(candidate, fallback)

@@ -102,6 +102,8 @@ class TimelineCandidates:
             guesses.append(replace(likeliest, final_restart=recording.final_restart))
             guesses.append(FaultSelection(recording.with_prerequisites(suspects[:2]), GAP_S))
             guesses.append(repeated(likeliest, recording))
+        earlier = frozenset(each for each in whole.faults if recording.faults[each].at_s <= recording.failed_s)
+        guesses.append(replace(whole, faults=earlier, end_s=recording.failed_s + GAP_S))  # cut after the first failure
         guesses.append(replace(whole, by_name=True))  # the failure may depend on a particular node
         return _without_duplicates(guesses, recording) * GUESS_ROUNDS
 

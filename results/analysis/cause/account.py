@@ -5,6 +5,7 @@ Such a description is one event in the account of a cause, which is the list of 
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
@@ -12,7 +13,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.fault_effects import CHILD, SILENT, Effect
-from raftstorm.results.analysis.cause.damaged_files import display_path
+from raftstorm.results.analysis.cause.damaged_files import DISK_ERRORS, display_path
 from raftstorm.results.analysis.cause.disruptions import (
     crash_effect,
     crash_verb,
@@ -24,18 +25,12 @@ from raftstorm.results.analysis.cause.disruptions import (
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time
 from raftstorm.results.analysis.cause.log_messages import log_message
+from raftstorm.results.analysis.cause.related_faults import Related
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.claims import Claim
+from raftstorm.results.storage.claims import CANDIDATES, Claim
 from raftstorm.results.storage.untrusted_values import mapping, number, plain
 
-DISK_ERRORS: Final = {
-    "eio": "got the error EIO",
-    "enospc": "got the error ENOSPC",
-    "full": "had a full disk {until}",
-    "write-fails": "got EIO from its writes {until}",
-    "sync-fails": "got EIO from its syncs {until}",
-}
-"""The shapes of disk fault that keep a server from storing something."""
+MAX_LISTED: Final = 3
 _DISK_EFFECTS: Final = DISK_ERRORS | {"stall": "had its disk stalled {until}", "slow": "had a slow disk {until}"}
 _IMPAIRMENTS: Final = {
     "loss": "dropped",
@@ -48,6 +43,29 @@ _IMPAIRMENTS: Final = {
 }
 
 
+def describe_candidates(related: Related, evidence: Evidence, prefix: str = "", remark: str = "") -> list[Claim]:
+    """Returns a sentence that names the only candidate, or lists several. `remark` follows the first."""
+    events = [event_from_side(fault, related.nodes, evidence) for fault in related.faults[:MAX_LISTED]]
+    if len(events) <= 1:
+        return [replace(event, text=f"{prefix}{event.as_sentence()}{remark}") for event in events]
+    are_power_failures = all(Effect.LOSES_UNSYNCED_DATA in fault.effects for fault in related.faults)
+    what = "power failures" if are_power_failures else "faults"
+    claims = [Claim(text=f"{prefix}{len(related.faults)} {what} may be related", fact=CANDIDATES)]
+    for event in events:
+        text = f"{event.moment}, {event.subject} {event.text}"
+        claims.append(replace(event, text=f": {text}{remark}" if event is events[0] else f"; {text}"))
+    if more := len(related.faults) - len(events):
+        claims.append(Claim(text=f"; and {more} more"))
+    return claims
+
+
+def event_from_side(fault: Fault, nodes: Sequence[str], evidence: Evidence) -> Claim:
+    """Describes a fault from the side of one of these nodes, or else of a sender."""
+    senders = [sender for sender, _ in links_of(fault)]
+    node = min(victims(fault), key=lambda node: (node not in nodes, node not in senders), default="")
+    return fault_event(fault, node, evidence)
+
+
 def fault_event(fault: Fault, node: str, evidence: Evidence) -> Claim:
     """Returns what a fault did to one of the nodes that it hit, with its time."""
     others = tuple(each for each in victims(fault) if each != node)
@@ -57,7 +75,7 @@ def fault_event(fault: Fault, node: str, evidence: Evidence) -> Claim:
             text += f", like {plain(join_and(others), 200)}"
     else:
         text = f"was the target of a {fault.noun} that was never confirmed"
-    return replace(fault_claim(text, fault, evidence, node), others=others)
+    return replace(fault_claim(text, fault, evidence, node or None), others=others)
 
 
 def _until(fault: Fault, node: str, evidence: Evidence) -> str:

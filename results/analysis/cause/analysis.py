@@ -19,6 +19,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence, Set
 from dataclasses import dataclass
 from enum import IntEnum
+from functools import cached_property
 from itertools import product
 from typing import Final, NamedTuple
 
@@ -31,7 +32,6 @@ from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.circumstances import (
     DEPOSED_LEADER,
-    DUPLICATES,
     LAGGING_NODE,
     LOST_IN_POWER_LOSS,
     TWO_LEADERS,
@@ -39,7 +39,6 @@ from raftstorm.results.analysis.cause.circumstances import (
     disagreement,
     find_circumstance,
 )
-from raftstorm.results.analysis.cause.crash_timeline import crash_time
 from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of
 from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
@@ -52,12 +51,13 @@ from raftstorm.results.analysis.cause.direct_violations import (
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, cited_faults, not_known, servers_of
 from raftstorm.results.analysis.cause.elections import Elections
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import format_time, is_delete, operation_claim
+from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.hypotheses import (
     APPLIED_TWICE,
     NEVER_APPLIED,
     REFUSED_BUT_APPLIED,
-    Hypothesis,
+    VERBS,
+    Explanation,
     explain_keys,
     hypothesis_claims,
 )
@@ -68,7 +68,7 @@ from raftstorm.results.analysis.cause.incorrect_responses import (
     read_behind_client,
     read_index_ahead_of_state,
 )
-from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application
+from raftstorm.results.analysis.cause.interrupted_requests import follow_request
 from raftstorm.results.analysis.cause.log_messages import BEFORE_NS, REPLACED_DATA, last_line
 from raftstorm.results.analysis.cause.lost_entries import Losses
 from raftstorm.results.analysis.cause.misapplied_commands import (
@@ -78,16 +78,26 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
     executed_twice,
     response_of_another_command,
 )
-from raftstorm.results.analysis.cause.missed_writes import Miss, find_miss, lost_additions
+from raftstorm.results.analysis.cause.missed_writes import DUPLICATES, Miss, find_miss, lost_additions, missed_delete
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
+from raftstorm.results.analysis.cause.related_faults import Related, related_faults
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
 from raftstorm.results.analysis.cause.stalled_work import stall_cause
 from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
 from raftstorm.results.analysis.cause.ties import explanation, with_account
 from raftstorm.results.analysis.failure_signature import crash_sites
-from raftstorm.results.storage.claims import CAVEAT, MAX_SENTENCES, NOT_KNOWN, REDUCED, UNKNOWN, Cause, Claim, cause
+from raftstorm.results.storage.claims import (
+    CANDIDATES,
+    CAVEAT,
+    NOT_KNOWN,
+    REDUCED,
+    UNKNOWN,
+    Cause,
+    Claim,
+    cause,
+)
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.untrusted_values import listing, mapping, plain
 
 DETECTORS: Final[Sequence[Callable[[Operation, Evidence], Cause | None]]] = (
     acknowledged_before_commit,
@@ -123,6 +133,19 @@ class _Case:
         """Returns the read that failed to see a write, with that write, if the anomaly has one."""
         return find_miss(self.anomaly.kind, self.operations, self.shard)
 
+    @cached_property
+    def related(self) -> Related:
+        if self.anomaly.kind == "assertion-failed":  # it has no time, so it is unknown which faults preceded it
+            return Related(0, self.shard.end_ns, [], [])
+        return related_faults(self.anomaly, self.shard)
+
+    def suspects(self, write: Operation | None = None) -> Suspects:
+        """Returns the nodes that served it or that it names, each with the period in which it went wrong."""
+        if self.operations:
+            mentioned = self.shard.operations_at(listing(self.anomaly.details.get("also_told_of")))
+            return find_suspects(self.anomaly.kind, self.operations, self.shard, write, mentioned)
+        return Suspects(dict.fromkeys(self.related.nodes, (0, self.related.end_ns)))
+
 
 def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[int] = frozenset()) -> list[Cause]:
     """Returns the causes of a verdict's anomalies, the most important first.
@@ -147,7 +170,7 @@ def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[in
 
     if unexplained:
         clearest, merged = _merge_into_clearest({case: _cause_from_events(case, evidence) for case in unexplained})
-        result.append(_with_context(merged, _suspects_of(clearest), clearest.shard))
+        result.append(_with_context(merged, clearest.suspects(), clearest.related, clearest.shard))
     return result + outages
 
 
@@ -158,10 +181,12 @@ class _ExampleRank(NamedTuple):
     missing_operations: int
     """The number of operations that the cause mentions and the anomaly lacks, or 1 if the cause mentions none."""
     lacks_values: bool
+    has_several_candidates: bool
     size: int
 
 
-def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRank:
+def _example_rank(claims: Sequence[Claim], case: _Case) -> _ExampleRank:
+    anomaly = case.anomaly
     # The claims that `disagreement` appends are about final reads, which an anomaly need not contain.
     main_claims = [claim for claim in claims if claim.fact not in ("returned", "missed")]
     cited = {claim.operation for claim in main_claims if claim.operation is not None}
@@ -169,13 +194,14 @@ def _example_rank(claims: Sequence[Claim], anomaly: StoredAnomaly) -> _ExampleRa
         is_unexplained=any(claim.fact == NOT_KNOWN for claim in claims),
         missing_operations=len(cited - {*anomaly.operations}) if cited else 1,
         lacks_values=is_about_indexes(anomaly) or not anomaly.operations,
+        has_several_candidates=any(claim.fact == CANDIDATES for claim in claims),
         size=len(anomaly.operations),
     )
 
 
 def _merge_into_clearest(explained: Mapping[_Case, Cause]) -> tuple[_Case, Cause]:
     """Returns the clearest of several anomalies, and its cause, extended to them all."""
-    cases = sorted(explained, key=lambda case: (_example_rank(explained[case].claims, case.anomaly), case.position))
+    cases = sorted(explained, key=lambda case: (_example_rank(explained[case].claims, case), case.position))
     return cases[0], replace(explained[cases[0]], anomalies=tuple(case.position for case in cases))
 
 
@@ -214,17 +240,18 @@ class _ViolationSearch:
         self._evidence = evidence
         self._node_violations = (Losses(evidence), Elections(evidence))
         """Node-level violations, to which all later client-visible anomalies are attributed."""
-        # An application's duplicates are left to `follow_request`, which names their faults.
-        may_repeat = mapping(evidence.run.get("system")).get("at_least_once") or is_application(evidence)
-        about_repeats = (executed_twice, conflicting_retry_responses)
-        self._detectors = [detect for detect in DETECTORS if not (may_repeat and detect in about_repeats)]
+        self._may_repeat = mapping(evidence.run.get("system")).get("at_least_once")
 
     def explain(self, anomaly: StoredAnomaly) -> Cause | None:
         operations = self._evidence.operations_at(anomaly.operations)
         for detector in self._node_violations:
             if found := detector.explain(operations):
                 return found
-        for detect, operation in product(self._detectors, reversed(operations)):
+        for detect, operation in product(DETECTORS, reversed(operations)):
+            # The duplicates of a forwarded request are left to `follow_request`, which names their faults.
+            may_repeat = self._may_repeat or self._evidence.is_forwarded(operation)
+            if may_repeat and detect in (executed_twice, conflicting_retry_responses):
+                continue
             if found := detect(operation, self._evidence.about([operation])):
                 return found
         return aborted_but_applied(anomaly.kind, operations)
@@ -267,7 +294,7 @@ def _causes_from_violations(
             elif evidence.traces:  # the cause already says what the nodes did
                 result.append(merged)
             else:
-                result.append(_with_context(merged, _suspects_of(clearest), clearest.shard))
+                result.append(_with_context(merged, clearest.suspects(), clearest.related, clearest.shard))
     return result
 
 
@@ -279,9 +306,9 @@ def _find_circumstances(cases: Sequence[_Case], evidence: Evidence) -> dict[_Cas
 
     Only a duplicate or a missed write ties an anomaly to a circumstance such as a partition. In other anomalies, that
     may be a coincidence, so a hypothesis takes precedence: the key would be valid if one write had been misreported."""
-    explain = follow_request if is_application(evidence) else find_circumstance
     circumstances, doubtful = {}, []
     for case in cases:
+        explain = follow_request if any(map(evidence.is_forwarded, case.operations)) else find_circumstance
         circumstance = explain(case.anomaly.kind, case.operations, case.shard) if evidence.nodes else None
         circumstances[case] = circumstance
         is_tied = circumstance and (case.anomaly.kind in DUPLICATES or case.miss())
@@ -291,19 +318,24 @@ def _find_circumstances(cases: Sequence[_Case], evidence: Evidence) -> dict[_Cas
     hypotheses_by_key = explain_keys([case.anomaly for case in doubtful], evidence)
     for case in doubtful:
         hypotheses = hypotheses_by_key.get(case.operations[-1].key)
-        if hypotheses is not None and _is_informative(hypotheses.best, case):
+        if hypotheses is not None and _is_informative(hypotheses, case):
             best, claims = hypotheses.best, [*hypothesis_claims(hypotheses)]
             circumstances[case] = Circumstance(best.kind, best.write, claims, servers_of(best.write, case.shard))
     return {case: circumstance for case, circumstance in circumstances.items() if circumstance}
 
 
-def _is_informative(hypothesis: Hypothesis, case: _Case) -> bool:
+def _is_informative(hypotheses: Explanation, case: _Case) -> bool:
+    """Returns False if something simpler explains the anomaly as well as the best hypothesis does."""
+    hypothesis, is_repetition = hypotheses.best, hypotheses.best.kind == APPLIED_TWICE
     if hypothesis.kind == REFUSED_BUT_APPLIED:
         return True
     if hypothesis.kind == NEVER_APPLIED and case.miss():
         return False  # it only restates that the write was lost
-    for node, (last_correct_ns, _) in _suspects_of(case).periods.items():
-        if last_line([node], REPLACED_DATA, last_correct_ns, hypothesis.write.invoke.time, case.shard):
+    if is_repetition and (hypotheses.rivals or missed_delete(case.operations, case.shard)):
+        return False
+    for node, (last_correct_ns, wrong_ns) in case.suspects().periods.items():
+        until_ns = wrong_ns if is_repetition else hypothesis.write.invoke.time
+        if last_line([node], REPLACED_DATA, last_correct_ns, until_ns, case.shard):
             return False  # after a server has replaced its data, a hypothesis may well fit by chance
     return True
 
@@ -326,18 +358,29 @@ def _cause_from_circumstance(
     name: str, group: Mapping[_Case, Circumstance], evidence: Evidence, stale: Set[int]
 ) -> Cause:
     """Describes the clearest anomaly of a circumstance, and says how many operations went wrong in the same way."""
-    cases = sorted(group, key=lambda case: (group[case].rank, _example_rank([group[case].claims[0]], case.anomaly)))
+
+    def clarity(case: _Case) -> tuple[bool, bool, int, bool, _ExampleRank]:
+        found = group[case]
+        is_specific = missed_delete(case.operations, case.shard) is not None  # a search lists it under this symptom
+        example_rank = _example_rank(found.claims[:1], case)
+        return not found.is_loss, not is_specific, len(case.related.faults), not found.is_direct, example_rank
+
+    cases = sorted(group, key=clarity)
     clearest = cases[0]
     claims = [*group[clearest].claims, *_count_similar(group[clearest], evidence, stale)]
     merged = replace(cause(UNKNOWN, claims, [case.position for case in cases]), circumstance=name)
-    return _with_context(merged, _suspects_in_circumstance(group[clearest], clearest), clearest.shard)
+    anomaly = clearest.anomaly
+    if name in VERBS:  # the write of a hypothesis becomes part of the stored anomaly too
+        anomaly = replace(anomaly, operations=[*anomaly.operations, group[clearest].subject.invoked])
+    related = related_faults(anomaly, clearest.shard, at_failover=name == DEPOSED_LEADER)
+    return _with_context(merged, _suspects_in_circumstance(group[clearest], clearest), related, clearest.shard)
 
 
 def _suspects_in_circumstance(circumstance: Circumstance, case: _Case) -> Suspects:
     """Returns the nodes of a circumstance, for the period of its operation and of the faults that it cites."""
     subject, shard = circumstance.subject, case.shard
     write = None if subject.f in OBSERVING else subject
-    suspects = find_suspects(case.anomaly.kind, case.operations, shard, write)
+    suspects = case.suspects(write)
     if circumstance.id in (APPLIED_TWICE, NEVER_APPLIED) and subject.outcome is not EventType.INFO:
         return suspects  # the write may have been repeated or lost at any time after its response
     # The margins allow for a server that notices a fault, or its end, a little later.
@@ -371,46 +414,23 @@ def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[in
 
 
 def _cause_from_events(case: _Case, evidence: Evidence) -> Cause:
-    """Explains an anomaly by a reduced schedule or by related events, or says that its cause is not known."""
-    schedule = evidence.run.get("shrunk")
-    if schedule and isinstance(schedule, str):
-        return cause(UNKNOWN, [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)])
+    """Explains an anomaly by related events or else by a reduced schedule, or says that its cause is not known."""
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
-    suspects, miss = _suspects_of(case), case.miss()
-    deleted = []
-    if miss and is_delete(miss.write) and miss.write.outcome is EventType.OK:
-        deleted = [operation_claim(f". The key had been deleted at {format_time(miss.written)}", miss.write)]
-    claims = explanation(suspects, case.shard, MAX_SENTENCES - len(deleted))
-    if not claims:
+    suspects, miss = case.suspects(), case.miss()
+    claims, schedule = explanation(suspects, case.related, case.shard), evidence.run.get("shrunk")
+    if not claims and schedule and isinstance(schedule, str):
+        claims = [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)]
+    elif not claims:
         claims = [not_known(suspects.end_ns or evidence.end_ns, evidence)]
     final_reads = disagreement(miss, case.shard) if miss else []
-    return cause(UNKNOWN, [*claims, *deleted, *final_reads])
+    return cause(UNKNOWN, [*claims, *final_reads])
 
 
 # The context of a cause
 
 
-def _suspects_of(case: _Case) -> Suspects:
-    """Returns the nodes that served an anomaly or that it names, each with the period in which it went wrong."""
-    anomaly, shard = case.anomaly, case.shard
-    if case.operations:
-        return find_suspects(anomaly.kind, case.operations, shard)
-    member_states = mapping(anomaly.details.get("held"))  # recorded if the members' final states differ
-    node = anomaly.details.get("node") or _odd_member(member_states)
-    # A failed assertion has no time, so it is unknown which faults preceded it.
-    if node not in shard.nodes or anomaly.kind == "assertion-failed":
-        return Suspects({})
-    return Suspects({str(node): (0, crash_time(anomaly, shard) or shard.end_ns)})
-
-
-def _odd_member(states: Mapping[str, object]) -> str | None:
-    """Returns the only member whose state no other member shares."""
-    odd = [node for node, state in states.items() if [*states.values()].count(state) == 1]
-    return odd[0] if len(odd) == 1 else None
-
-
-def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause:
+def _with_context(found: Cause, suspects: Suspects, related: Related, evidence: Evidence) -> Cause:
     """Adds what happened to the suspected nodes, and the caveats on which the cause depends."""
     damages: list[Damage] = []
     if found.circumstance == LOST_IN_POWER_LOSS:
@@ -422,4 +442,4 @@ def _with_context(found: Cause, suspects: Suspects, evidence: Evidence) -> Cause
     if key is not None and is_sharded and not evidence.timelines:
         text = f"The replication group of {plain(key, 200)} is unknown, and so is its leader"
         caveats.append(Claim(text=text, fact=CAVEAT))
-    return with_account(replace(found, notes=(*found.notes, *caveats)), suspects, evidence)
+    return with_account(replace(found, notes=(*found.notes, *caveats)), suspects, related, evidence)

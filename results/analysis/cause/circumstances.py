@@ -19,7 +19,6 @@ An operation's `invoked` and `returned` are event indexes. Its times are `invoke
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Callable, Sequence
 from typing import Final, NamedTuple
 
@@ -30,10 +29,9 @@ from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REMOVALS
+from raftstorm.checkers.operations.operation import OBSERVING, REMOVALS
+from raftstorm.results.analysis.cause.account import describe_candidates
 from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
     NEAR_NS,
@@ -67,7 +65,16 @@ from raftstorm.results.analysis.cause.formatting import (
 )
 from raftstorm.results.analysis.cause.hypotheses import APPLIED_TWICE, response_claim
 from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, election_of, last_line, recent_election
-from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, final_reads, find_miss, shows
+from raftstorm.results.analysis.cause.missed_writes import (
+    DUPLICATES,
+    Miss,
+    disappearance,
+    final_reads,
+    find_miss,
+    repeated_requests,
+    shows,
+)
+from raftstorm.results.analysis.cause.related_faults import before_miss
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation
 from raftstorm.results.storage.claims import Claim
@@ -83,17 +90,6 @@ TIMED_OUT: Final = "applied-twice-after-timeout"
 REPEATED: Final = "applied-twice-after-crash"
 LOST_IN_POWER_LOSS: Final = "lost-in-power-loss"
 _LOSSES: Final = {Effect.CHANGES_VERSION: "lost-in-upgrade", Effect.LOSES_UNSYNCED_DATA: LOST_IN_POWER_LOSS}
-DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice", "seen-twice")
-"""The kinds of anomaly in which one request had several effects."""
-
-
-class _Rank(NamedTuple):
-    """A sort key for the anomalies of one circumstance. The lowest is the most convincing."""
-
-    is_no_loss: bool
-    explanations: int
-    is_indirect: bool
-    """False if the suspected node itself acknowledged the operation."""
 
 
 class Circumstance(NamedTuple):
@@ -104,13 +100,11 @@ class Circumstance(NamedTuple):
     nodes: Sequence[str]
     """The nodes whose logs may show more."""
     is_loss: bool = False
-    explanations: int = 1
-    """How many events may each explain it. The anomaly with the fewest is the clearest."""
 
     @property
-    def rank(self) -> _Rank:
-        is_direct = self.subject.outcome is EventType.OK and self.subject.node in self.nodes[:1]
-        return _Rank(is_no_loss=not self.is_loss, explanations=self.explanations, is_indirect=not is_direct)
+    def is_direct(self) -> bool:
+        """True if the suspected node itself acknowledged the operation."""
+        return self.subject.outcome is EventType.OK and self.subject.node in self.nodes[:1]
 
 
 def find_circumstance(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -215,38 +209,22 @@ def _lost_in_crash(miss: Miss, evidence: Evidence) -> Circumstance | None:
     """Detects a write that vanished while the node that held it crashed, lost power or changed its version.
 
     "n1 acknowledged write 3 of r0 at 4.0 s, 60 ms before n1 lost power, and the write was gone"."""
-    # 1. The write vanished between `seen_ns` and `gone_ns`, and did not come back.
     if not miss.is_lost and miss.seen_after(miss.reader.invoke.time):
-        return None
-    last_seen, first_missed = disappearance(miss, evidence)
-    seen_ns, gone_ns = last_seen.invoke.time, first_missed.done_ns
-
-    # 2. A node that held the write crashed in that period, and had not begun to before the write was sent.
-    sent, written = miss.write.span_ns
+        return None  # it came back
+    related, (sent, written) = before_miss(miss, evidence), miss.write.span_ns
     leader = serving_leader(miss.write.node or "", sent, evidence)
-    holders = _nodes_that_held(miss, leader.node if leader else miss.write.node, gone_ns, evidence)
-    on_holders = [fault for fault in crashes(evidence) if holders.intersection(fault.names("targets"))]
-    crash = next(
-        (fault for fault in evidence.during(seen_ns, gone_ns, on_holders) if fault.onset().latest >= sent), None
-    )
-    if crash is None:
+    holders = _nodes_that_held(miss, leader.node if leader else miss.write.node, related.end_ns, evidence)
+    later = (fault for fault in related.faults if fault.until_ns >= related.begin_ns and fault.onset().latest >= sent)
+    crash = next(later, None)
+    if crash is None or crash not in crashes(evidence) or holders.isdisjoint(crash.names("targets")):
         return None
-
-    # 3. Neither a rollback nor another kind of fault is as good an explanation.
-    if _may_have_rolled_back(crash, miss, first_missed, evidence):
+    if _may_have_rolled_back(crash, miss, disappearance(miss, evidence)[1], evidence):
         return None
-    others = []
-    for fault in evidence.during(sent, gone_ns):
-        write_survived_it = written < fault.from_ns and fault.to_ns(gone_ns) < seen_ns
-        if fault is not crash and not write_survived_it:
-            others.append(fault)
-    is_long_after_write = crash.from_ns > written + NEAR_NS
-    if is_long_after_write and any(fault.effects != crash.effects for fault in others):
-        return None
-
-    claims = [*_write_claims(miss.write, leader), _crash_claim(crash, written, evidence), _gone_claim(miss)]
-    if others:
-        claims.append(fault_claim(f" ({plural(len(others), 'other fault')} meanwhile)", others[0], evidence))
+    claims = _write_claims(miss.write, leader)
+    if len(related.faults) == 1:
+        claims += [_crash_claim(crash, written, evidence), _gone_claim(miss)]
+    else:
+        claims += [_gone_claim(miss), *describe_candidates(related, evidence, ". ")]
     name = _LOSSES.get(crash_effect(crash) or Effect.STOPS_PROCESS, "lost-in-crash")
     return Circumstance(name, miss.write, claims, crash.names("targets"), miss.is_lost)
 
@@ -436,18 +414,6 @@ def _missed_during_two_leaders(miss: Miss, evidence: Evidence) -> Circumstance |
 # Rules about a request that took effect more than once
 
 
-def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> list[Operation]:
-    """Returns the attempts to add the value that an anomaly's last operation saw most often, if more than once.
-
-    Without any, it returns the additions and transactions among the anomaly's other operations."""
-    read = operations[-1]
-    counts = Counter(map(canonical, read.value)) if isinstance(read.value, list) else Counter()
-    repeated = {value for value, count in counts.most_common(1) if count > 1}
-    added = (op for op in evidence.on_key(read.key) if op.f in ADDITIONS and op.invoked < read.returned)
-    found = [op for op in added if canonical(op.invoke.value) in repeated and op.outcome is not EventType.FAIL]
-    return found or [op for op in operations[:-1] if op.f in (*ADDITIONS, "txn")]
-
-
 def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
     """Detects a repeated effect of a request that got no definite response, or that closely preceded a crash.
 
@@ -462,7 +428,7 @@ def _applied_twice(operations: Sequence[Operation], evidence: Evidence) -> Circu
     attempt, done = attempts[0], attempts[0].done_ns
     for crash in _crashes_of(read.node, evidence):
         if done < crash.from_ns <= min(done + NEAR_NS, read.invoke.time):
-            claims = [response_claim(attempt), _crash_claim(crash, done, evidence), repeated]
+            claims = [response_claim(attempt), repeated]  # the related faults follow in a second sentence
             return Circumstance(REPEATED, attempt, claims, crash.names("targets"))
     acknowledged = response_claim(attempt, with_duration=True)
     twice = operation_claim(", and was applied twice although the client called it once", attempt, APPLIED_TWICE)

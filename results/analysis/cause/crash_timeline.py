@@ -1,18 +1,23 @@
-"""Works out when a crashed server last responded, when it first failed, and whether it ever started again."""
+"""Works out when a crashed server last responded and first failed, and to which damaged file its errors refer."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from itertools import pairwise
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
+from raftstorm.checkers.crash_points import REMOVING
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, ServerExit
+from raftstorm.results.analysis.cause.damaged_files import DISK_ERRORS, Damage, damage_of, names_file, shared_words
 from raftstorm.results.analysis.cause.direct_violations import crash_error
-from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, crash_effect, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
+from raftstorm.results.analysis.cause.log_messages import lines_between
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.logs.lines import WARNING
 from raftstorm.results.storage.claims import FAILURE, Claim
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
@@ -38,10 +43,12 @@ def _response_times(node: str, exits: Sequence[ServerExit], evidence: Evidence) 
     """Returns when a node answered status polls and served requests.
 
     A client may follow a redirect unnoticed. So if the node seems to have answered a poll while it was down, all its
-    polls are disregarded, and likewise for requests."""
+    polls are disregarded, and likewise for each kind of request."""
     downtimes = [(old.time + REPLICATION_NS, new.started) for old, new in pairwise(exits)]
     credible = []
-    for times in (_poll_times(node, exits, evidence), served_times([node], evidence)):
+    served = [op for op in evidence.operations if op.outcome is EventType.OK and op.node == node]
+    by_kind = [[op.done_ns for op in served if op.f == kind] for kind in {op.f for op in served}]
+    for times in (_poll_times(node, exits, evidence), *by_kind):
         if not any(begin < time < end for begin, end in downtimes for time in times):
             credible += times
     return credible
@@ -79,11 +86,22 @@ class Crash:
         self.exits = [_read_exit(stored) for stored in evidence.exits if stored.get("node") == self.node]
         responses_ns = _response_times(self.node, self.exits, evidence)
         self._last_response_in_run_ns = max(responses_ns, default=0)
-        self._responded_ns = max((response for response in responses_ns if response < time), default=None)
+        self.responded_ns = max((response for response in responses_ns if response < time), default=None)
         """The last response before the crash."""
-        self._crashes = _exits_like_crash(self.exits, time, since_ns=self._responded_ns or 0)
+        self._crashes = _exits_like_crash(self.exits, time, since_ns=self.responded_ns or 0)
         self.failed_ns = min([time, *(crash.time for crash in self._crashes)])
-        self.healthy_until_ns = self.failed_ns if self._responded_ns is None else self._responded_ns
+        self.healthy_until_ns = self.failed_ns if self.responded_ns is None else self.responded_ns
+
+        faults = [fault for fault in reversed(evidence.during(0, self.failed_ns)) if self.node in victims(fault)]
+        self.disk_errors = [fault for fault in faults if str(fault.details.get("shape")) in DISK_ERRORS]
+        recent = evidence.during(self.healthy_until_ns, self.failed_ns, faults)
+        since_ns = max((fault.from_ns for fault in recent), default=self.healthy_until_ns)
+        self.warnings = [line.claim() for line in lines_between(self.node, WARNING, since_ns, self.failed_ns, evidence)]
+        damages = [damage for fault in faults for damage in damage_of(fault, self.node)]
+        self.damage = _blamed_damage(damages, self, " ".join(warning.text for warning in self.warnings))
+
+    def was_stopped_by(self, fault: Fault) -> bool:
+        return self.node in victims(fault) and crash_effect(fault) is not None
 
     @property
     def cannot_restart(self) -> bool:
@@ -91,24 +109,24 @@ class Crash:
         return len(self._crashes) > 1 and self._last_response_in_run_ns < self._crashes[-1].started
 
     @property
-    def _failed_to_start(self) -> bool:
+    def failed_to_start(self) -> bool:
         """True if even the first of the processes that exited never responded."""
-        return self.cannot_restart and (self._responded_ns or 0) < self._crashes[0].started
+        return self.cannot_restart and (self.responded_ns or 0) < self._crashes[0].started
 
     def sentence(self, prefix: str) -> Claim:
         """Says when the server last responded, and when it failed."""
-        verb = "has failed at every start since" if self._failed_to_start else "failed at"
+        verb = "has failed at every start since" if self.failed_to_start else "failed at"
         failed = f"{verb} {format_time(self.failed_ns)}"
-        if self._responded_ns is None:
+        if self.responded_ns is None:
             fact, text = "", f"{prefix}{self.node} {failed}"
         else:
             fact = LAST_RESPONSE
-            text = f"{prefix}{self.node} last responded at {format_time(self._responded_ns)}, and {failed}"
+            text = f"{prefix}{self.node} last responded at {format_time(self.responded_ns)}, and {failed}"
         return Claim(text=text, fact=fact, node=self.node, time=self.healthy_until_ns, until=self.failed_ns)
 
     def event(self) -> Claim:
         """Returns the crash as the last event of its cause's account."""
-        if self._failed_to_start:
+        if self.failed_to_start:
             text = "failed to start"
         elif self._crashes or "exit_code" in self._anomaly.details:
             text = "crashed"
@@ -117,6 +135,39 @@ class Crash:
         if len(self._crashes) > 1:
             text += f", the first of at least {len(self._crashes)} times"
         return Claim(text=text, fact=FAILURE, node=self.node, time=self.failed_ns)
+
+
+class _Match(NamedTuple):
+    """A sort key for how clearly the errors of a crash refer to a damaged file. The greatest is blamed."""
+
+    is_recent: bool
+    """The node has not responded since the damage."""
+    is_loss: bool
+    """False for a removed file that has returned, which is mostly harmless."""
+    is_named: bool
+    shared_words: int
+    is_content: bool
+    """False if only a change to the directory was undone."""
+
+
+def _blamed_damage(damages: Sequence[Damage], crash: Crash, warnings: str) -> Damage | None:
+    """Returns the damage to which the crash's error, or the warnings before it, refer most clearly.
+
+    A power failure tears many files, and a correct server survives nearly all of that. So a word of a file's path is
+    enough only in the crash's own error, and only if the node has not responded since the damage."""
+    matches: dict[_Match, Damage] = {}
+    for damage in damages:
+        is_recent = damage.fault.until_ns >= crash.healthy_until_ns
+        match = _Match(
+            is_recent=is_recent,
+            is_loss=damage.undone != REMOVING,
+            is_named=names_file(crash.error, damage.path) or (is_recent and names_file(warnings, damage.path)),
+            shared_words=len(shared_words(damage.path, crash.error)),
+            is_content=not damage.undone,
+        )
+        if match.is_named or (match.shared_words and is_recent):
+            matches.setdefault(match, damage)
+    return matches[max(matches)] if matches else None
 
 
 def _read_exit(stored: Mapping[str, Any]) -> ServerExit:

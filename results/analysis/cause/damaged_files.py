@@ -6,11 +6,22 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.crash_points import CREATING, REMOVING, Unsynced, lost_names, lost_only_under_posix
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.crash_points import CREATING, REMOVING, RENAMING, Unsynced, lost_names, lost_only_under_posix
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import CAVEAT, LIMITATION, Claim
 from raftstorm.results.storage.untrusted_values import mapping, mappings, plain, whole
 
+DISK_ERRORS: Final = {
+    "eio": "got the error EIO",
+    "enospc": "got the error ENOSPC",
+    "full": "had a full disk {until}",
+    "write-fails": "got EIO from its writes {until}",
+    "sync-fails": "got EIO from its syncs {until}",
+}
+"""The shapes of disk fault that keep a server from storing something."""
+MAX_FILES: Final = 3
 DIRECTORY_CAVEAT: Final = "POSIX lets a name be lost until its directory is synced, but ext4 would have kept this one"
 _VOLUME_NUMBER: Final = re.compile(r"^\d+-(?=[a-z_.][^\s/]*(?:/|$))", re.I)
 
@@ -57,6 +68,19 @@ def damage_of(fault: Fault, node: str) -> Iterator[Damage]:
         if "file" in report:
             path = display_path(report["file"])
             yield Damage(fault, path, f"{path} was damaged")
+
+
+def lost_files(fault: Fault, node: str) -> str:
+    """Returns a clause that names the files which lost the most unsynced data, and an undone rename, or else ""."""
+    files = [file for file in mappings(fault.evidence_on(node).get("files")) if whole(file.get("lost_bytes"))]
+    files.sort(key=lambda file: -file["lost_bytes"])
+    paths = (display_path(file.get("path")) for file in files)
+    names = [path for path in paths if not path.startswith("inode ")][:MAX_FILES]  # others have no name on the disk
+    if more := len(files) - len(names):
+        names.append(plural(more, "other file" if names else "unnamed file"))
+    clauses = [f"unsynced data was lost in {join_and(names)}"] if names else []
+    clauses += [each.text for each in damage_of(fault, node) if each.undone == RENAMING][:1]
+    return "".join(f", and {clause}" for clause in clauses)
 
 
 def caveats_of(damages: Sequence[Damage]) -> list[Claim]:

@@ -10,16 +10,38 @@ from typing import Any
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.cluster.node_timelines import Leadership, NodeState
+from raftstorm.checkers.cluster.roles import describe_roles
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import OBSERVING, PUTS, REGISTER_UPDATES
 from raftstorm.results.model.run_model import RunModel
+from raftstorm.results.storage.untrusted_values import listing, mappings
 
 
 @dataclass(frozen=True)
 class Evidence(RunModel):
     checkers: Mapping[str, Sequence[Checker]] = field(default_factory=dict)
     """The checkers of each workload, which test hypotheses. Without them, none is tested."""
+
+    @cached_property
+    def _forwarders(self) -> set[str]:
+        topology, connections = mappings(self.run.get("topology")), listing(self.run.get("connections"))
+        roles = describe_roles(topology, connections, has_polled_leader=bool(self.leaderships))
+        return {node for role in roles.values() if role.forwards_requests for node in role.nodes}
+
+    def is_forwarded(self, operation: Operation) -> bool:
+        """Returns True if other roles complete the requests that this operation's node accepts."""
+        return operation.node in self._forwarders
+
+    @cached_property
+    def listed_elements(self) -> Mapping[str | None, set[object]]:
+        """For each key, the elements that any read has returned."""
+        listed: dict[str | None, set[object]] = {}
+        for op in self.operations:
+            if op.f in OBSERVING and op.outcome is EventType.OK:
+                listed.setdefault(op.key, set()).update(map(canonical, listing(op.value)))
+        return listed
 
     @cached_property
     def _acknowledged(self) -> tuple[list[int], list[Operation]]:

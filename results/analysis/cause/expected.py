@@ -11,12 +11,12 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
 from raftstorm.results.analysis.cause.consequences import may_cause, restates
-from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS
+from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.preceding_faults import anomaly_time_ns
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
@@ -89,6 +89,14 @@ def _covered(verdict: StoredVerdict, patterns: Sequence[str], system: str, evide
             if _may_follow(failures[known], times[known], failure, times[position]):
                 covered.setdefault(position, pattern)
     return covered
+
+
+def anomaly_time_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int | None:
+    """Returns the time by which an anomaly had happened, if that is known."""
+    if (finding := from_simulator(anomaly)) is not None:
+        return finding.claims[0].time
+    operations = evidence.operations_at(anomaly.operations)
+    return max((op.done_ns if op.outcome is EventType.OK else op.invoke.time for op in operations), default=None)
 
 
 def _positions_of(symptoms: Sequence[Failure], failures: dict[int, Failure]) -> list[int]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, NodeState
+from raftstorm.checkers.formatting.operation_text import is_delete as is_delete
 from raftstorm.checkers.history import Operation
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain, show
@@ -26,11 +27,6 @@ def format_delay(moment: Moment, time: int) -> str:
 def format_time(nanoseconds: int, decimals: int = 1) -> str:
     """Formats a time in the run as "58.1 s"."""
     return f"{nanoseconds / 1e9:.{decimals}f} s"
-
-
-def is_delete(operation: Operation) -> bool:
-    """A delete is recorded as a write of null."""
-    return operation.f == "write" and operation.invoke.value is None
 
 
 def describe_operation(operation: Operation) -> str:

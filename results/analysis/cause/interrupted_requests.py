@@ -1,8 +1,4 @@
-"""Explains an anomaly of an application by the faults that were active while its request was in progress.
-
-An application's servers keep no data, so their crashes at other times explain nothing. A request passes through other
-services, possibly long after its response, so a fault on any of them counts.
-"""
+"""Describes the requests of an anomaly that a front end passed on to other services, and the faults meanwhile."""
 
 from __future__ import annotations
 
@@ -10,47 +6,30 @@ from collections.abc import Sequence
 from itertools import pairwise
 from typing import Final
 
-from msgspec.structs import replace
-
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import ADDITIONS, is_read_only
-from raftstorm.results.analysis.cause.account import fault_event
-from raftstorm.results.analysis.cause.circumstances import DUPLICATES, Circumstance, repeated_requests
+from raftstorm.checkers.operations.operation import is_read_only
+from raftstorm.results.analysis.cause.account import describe_candidates
+from raftstorm.results.analysis.cause.circumstances import Circumstance
 from raftstorm.results.analysis.cause.disruptions import (
-    NEAR_NS,
-    REPLICATION_NS,
-    interrupts,
-    links_of,
     no_fault,
     victims,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import describe_response, response_claim
-from raftstorm.results.analysis.cause.missed_writes import find_miss, is_listing
+from raftstorm.results.analysis.cause.missed_writes import (
+    DUPLICATES,
+    attempts_at,
+    find_miss,
+    repeated_requests,
+)
+from raftstorm.results.analysis.cause.related_faults import before_wrong_result
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.untrusted_values import mappings
 
 INTERRUPTED_REQUEST: Final = "interrupted-request"
 CONCURRENT_REQUESTS: Final = "concurrent-requests"
-MAX_FAULTS: Final = 2
-
-
-def is_application(evidence: Evidence) -> bool:
-    """Returns True if there is no leader, and the nodes to which clients connect leave the work to other roles."""
-    if len({*evidence.roles.values()}) < 2 or evidence.leaderships:
-        return False
-    front_ends = [node for node in mappings(evidence.run.get("topology")) if node.get("clients")]
-    stateful = [node for node in front_ends if not node.get("stateless")]
-    if not stateful:
-        return True
-    may_be_database_replicas = len(front_ends) > 1 and evidence.options.get("read-mode") != "eventual"
-    return not may_be_database_replicas and all(node.get("calls") for node in stateful)
 
 
 def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidence) -> Circumstance | None:
@@ -59,96 +38,35 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
     # A write that a read has shown was processed completely, so no fault during its request explains the miss.
     if not operations or (miss is not None and miss.sightings):
         return None
+    is_loss = miss is not None and miss.is_lost
     if kind in DUPLICATES:
-        repeated = Claim(text=", and it took effect more than once")
-        return _explain(repeated_requests(operations, evidence), evidence, outcome=[repeated])
-    if miss is not None and miss.is_lost:
-        lost = Claim(text=", but no read ever showed it")
-        circumstance = _explain(_attempts(miss.write, evidence), evidence, outcome=[lost])
-        return None if circumstance is None else circumstance._replace(subject=miss.write, is_loss=True)
-    updates = [op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)]
-    return _explain(updates, evidence)
-
-
-def _explain(updates: Sequence[Operation], evidence: Evidence, outcome: Sequence[Claim] = ()) -> Circumstance | None:
-    """Explains updates by a race between two of them, or else by faults. `outcome` says what became of them."""
-    if not updates:
+        updates, outcome = repeated_requests(operations, evidence), [Claim(text=", and it took effect more than once")]
+    elif miss is not None:
+        updates = attempts_at(miss.write, evidence) if is_loss else [miss.write]
+        outcome = [Claim(text=", but no read ever showed it" if is_loss else ", but a later read did not show it")]
+    else:
+        updates, outcome = [op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)], []
+    related = before_wrong_result(kind, operations, evidence)
+    race = next(((one, other) for one, other in pairwise(updates) if other.invoke.time < one.done_ns), None)
+    if race and all(_spares(race, fault, evidence) for fault in related.faults):
+        name, faults = CONCURRENT_REQUESTS, no_fault(related.begin_ns, related.end_ns, evidence)
+    elif updates and related.faults:
+        name, faults = INTERRUPTED_REQUEST, describe_candidates(related, evidence, ". ")
+    else:
         return None
-    for earlier, later in pairwise(updates):
-        if later.invoke.time < earlier.done_ns:
-            return _explain_race(updates, [_describe_concurrent(earlier, later), *outcome], evidence)
-    active = evidence.during(updates[0].invoke.time, _processed_ns(updates, evidence), evidence.faults)
-    faults = [fault for fault in active if victims(fault)]
-    if not faults:
-        return None
-    return _interrupted(updates, [*_describe_updates(updates), *outcome], faults, evidence)
+    opening = [_describe_concurrent(*race)] if race else _describe_updates(updates)
+    subject = miss.write if miss else updates[0]
+    return Circumstance(name, subject, [*opening, *outcome, *faults], _servers(updates), is_loss)
 
 
-def _explain_race(updates: Sequence[Operation], opening: Sequence[Claim], evidence: Evidence) -> Circumstance:
-    """Continues the `opening` sentence about two concurrent updates with the faults meanwhile, if there were any."""
-    first, servers = updates[0], _servers(updates)
-    period = first.invoke.time, _processed_ns(updates, evidence)
-    # The other replicas of the front end have no part in the race, so a fault that hit only them is ignored.
-    front_end_role = evidence.roles.get(first.node or "")
-    other_replicas = {node for node, role in evidence.roles.items() if role == front_end_role} - {*servers}
-    active = evidence.during(*period, evidence.faults)
-    faults = [fault for fault in active if not other_replicas.issuperset(victims(fault))]
-    if not faults:
-        return Circumstance(CONCURRENT_REQUESTS, first, [*opening, *no_fault(*period, evidence)], servers)
-    circumstance = _interrupted(updates, opening, faults, evidence)
-    return circumstance._replace(explanations=len(faults) + 1)  # the race is one more possible explanation
-
-
-def _interrupted(
-    updates: Sequence[Operation], opening: Sequence[Claim], faults: Sequence[Fault], evidence: Evidence
-) -> Circumstance:
-    servers = _servers(updates)
-    outages_first = sorted(faults, key=interrupts, reverse=True)  # a slow link rarely leaves work half done
-    events = [fault_event(fault, main_victim(fault, servers), evidence) for fault in outages_first]
-    nodes = [*dict.fromkeys([str(event.node) for event in events] + servers)]
-    claims = [*opening, *_describe_faults(events)]
-    return Circumstance(INTERRUPTED_REQUEST, updates[0], claims, nodes, explanations=len(faults))
+def _spares(race: Sequence[Operation], fault: Fault, evidence: Evidence) -> bool:
+    """Returns True if a fault hit only other replicas of the front end, which have no part in the race."""
+    role = evidence.roles.get(race[0].node or "")
+    return all(evidence.roles.get(node) == role and node not in _servers(race) for node in victims(fault))
 
 
 def _servers(updates: Sequence[Operation]) -> list[str]:
     return [*dict.fromkeys(op.node for op in updates if op.node)]
-
-
-def _attempts(write: Operation, evidence: Evidence) -> list[Operation]:
-    """Returns the attempts at a request that may have had an effect, up to the first that was acknowledged."""
-    same = [op for op in evidence.on_key(write.key) if (op.f, op.invoke.value) == (write.f, write.invoke.value)]
-    acknowledged = next((op for op in same if op.outcome is EventType.OK), write)
-    return [op for op in same if op.invoked <= acknowledged.invoked and op.outcome is not EventType.FAIL]
-
-
-def _processed_ns(updates: Sequence[Operation], evidence: Evidence) -> int:
-    """Returns the time by which these updates had been processed. Only for an addition can reads show that."""
-    update = updates[0]
-    responded_ns = max(op.done_ns for op in updates)
-    if update.f not in ADDITIONS:
-        return responded_ns + NEAR_NS
-    first_additions: dict[object, Operation] = {}  # by key and element
-    for op in evidence.operations:
-        if op.f in ADDITIONS:
-            first_additions.setdefault((op.key, canonical(op.invoke.value)), op)
-
-    def is_newer_work(element: object, read: Operation) -> bool:
-        addition = first_additions.get((read.key, canonical(element)))
-        return addition is not None and addition.invoke.time > responded_ns and addition.invoked < read.invoked
-
-    later_reads = (op for op in evidence.operations if is_listing(op) and op.done_ns > responded_ns)
-    for read in later_reads:
-        if read.key == update.key and read.value.count(update.invoke.value) > 1:
-            return read.done_ns  # the duplicate is already there
-        if any(is_newer_work(element, read) for element in read.value):
-            return read.done_ns + REPLICATION_NS  # the application has moved on
-    return evidence.end_ns
-
-
-def main_victim(fault: Fault, servers: Sequence[str] = ()) -> str:
-    """Returns the node from whose side a fault is described: one that served the request, or else a sender."""
-    senders = [sender for sender, _ in links_of(fault)]
-    return min(victims(fault), key=lambda node: (node not in servers, node not in senders))
 
 
 def _describe_concurrent(one: Operation, other: Operation) -> Claim:
@@ -163,13 +81,4 @@ def _describe_updates(updates: Sequence[Operation]) -> list[Claim]:
     if last is not first:
         what = "a repetition" if describe_operation(last) == describe_operation(first) else describe_operation(last)
         claims.append(operation_claim(f", {what} {describe_response(last)}", last))
-    return claims
-
-
-def _describe_faults(events: Sequence[Claim]) -> list[Claim]:
-    first, *others = events[:MAX_FAULTS]
-    claims = [replace(first, text=f". {first.as_sentence()}")]
-    claims += [replace(each, text=f", and {each.moment}, {each.node} {each.text}") for each in others]
-    if (rest := len(events) - MAX_FAULTS) > 0:
-        claims.append(Claim(text=f" ({plural(rest, 'other fault')} meanwhile)"))
     return claims

@@ -6,6 +6,7 @@ if only the leader serves. The other reads of the key do.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any, Final
@@ -16,7 +17,10 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REGISTER_UPDATES
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
+from raftstorm.results.analysis.cause.formatting import is_delete
 
+DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice", "seen-twice")
+"""The kinds of anomaly in which one request had several effects."""
 _LOST: Final = "lost"
 """The kind of anomaly whose checker has established that the value never came back."""
 
@@ -75,6 +79,47 @@ def _missed_write(kind: str, witness: Operation, reader: Operation, on_key: Sequ
     return next((op for op in reversed(written) if writes(op, value) and (op.f != "cas" or _may_match(op))), None)
 
 
+def missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss | None:
+    """Finds a read that returned a value after a delete.
+
+    It searches the key's history, because the counterexample may lack the delete. It takes the last read that returned
+    a value, because the value may be gone again in a later one."""
+    if not (reads := [op for op in operations if op.f in READS and op.value is not None]):
+        return None
+    reader = reads[-1]
+
+    def may_decide(update: Operation) -> bool:
+        """Returns True if an update may determine what the read should have returned.
+
+        A write of another value counts only if it is known to have taken effect."""
+        if writes(update, reader.value):
+            return update.invoked < reader.returned
+        may_have_deleted = is_delete(update) and update.outcome is EventType.INFO
+        return update.invoked < reader.invoked and (update.outcome is EventType.OK or may_have_deleted)
+
+    updates = [op for op in evidence.on_key(reader.key) if op.f not in READS and may_decide(op)]
+    return Miss(updates[-1], reader) if updates and is_delete(updates[-1]) else None
+
+
+def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> list[Operation]:
+    """Returns the attempts to add the value that an anomaly's last operation saw most often, if more than once.
+
+    Without any, it returns the additions and transactions among the anomaly's other operations."""
+    read = operations[-1]
+    counts = Counter(map(canonical, read.value)) if isinstance(read.value, list) else Counter()
+    repeated = {value for value, count in counts.most_common(1) if count > 1}
+    added = (op for op in evidence.on_key(read.key) if op.f in ADDITIONS and op.invoked < read.returned)
+    found = [op for op in added if canonical(op.invoke.value) in repeated and op.outcome is not EventType.FAIL]
+    return found or [op for op in operations[:-1] if op.f in (*ADDITIONS, "txn")]
+
+
+def attempts_at(write: Operation, evidence: Evidence) -> list[Operation]:
+    """Returns the attempts at a request that may have had an effect, up to the first that was acknowledged."""
+    same = [op for op in evidence.on_key(write.key) if (op.f, op.invoke.value) == (write.f, write.invoke.value)]
+    acknowledged = next((op for op in same if op.outcome is EventType.OK), write)
+    return [op for op in same if op.invoked <= acknowledged.invoked and op.outcome is not EventType.FAIL]
+
+
 def _may_match(cas: Operation) -> bool:
     return cas.outcome is EventType.INFO or cas.matched
 
@@ -112,8 +157,21 @@ def disappearance(miss: Miss, evidence: Evidence) -> tuple[Operation, Operation]
 
     last = max([write, *filter(counts, miss.sightings)], key=lambda operation: operation.invoked)
     later = (op for op in evidence.on_key(reader.key) if last.returned < op.invoked and counts(op))
-    strict = (op for op in later if is_listing(op) and op.invoke.read not in ("stale", "eventual"))
-    return last, next((op for op in strict if write.f in ADDITIONS and not shows(op, write)), reader)
+    lacking = [op for op in later if write.f in ADDITIONS and is_listing(op) and not shows(op, write)]
+    strict = [op for op in lacking if op.invoke.read not in ("stale", "eventual")]
+    if evidence.is_forwarded(write):
+        processed_ns = _processed_ns(write, evidence)
+        strict += [op for op in lacking if op.done_ns >= processed_ns]
+    return last, next(iter(strict), reader)
+
+
+def _processed_ns(write: Operation, evidence: Evidence) -> int:
+    """Returns when a read first showed later work on the key, so that the services behind a front end had moved on."""
+    additions = [op for op in evidence.on_key(write.key) if op.f in ADDITIONS]
+    older = {canonical(op.invoke.value) for op in additions if op.invoke.time <= write.done_ns}
+    newer = {canonical(op.invoke.value) for op in additions} - older
+    reads = (op for op in evidence.on_key(write.key) if is_listing(op) and op.done_ns > write.done_ns)
+    return next((op.done_ns for op in reads if newer.intersection(map(canonical, op.value))), evidence.end_ns)
 
 
 def final_reads(miss: Miss, evidence: Evidence) -> list[Operation]:

@@ -10,20 +10,19 @@ advance, `quiet_ns` is when the last fault ended, and `until_ns` is when the pau
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.results.analysis.cause.account import fault_event
-from raftstorm.results.analysis.cause.disruptions import crash_effect, interrupts, not_known, victims
+from raftstorm.results.analysis.cause.account import describe_candidates, event_from_side
+from raftstorm.results.analysis.cause.disruptions import crash_effect, not_known, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
-from raftstorm.results.analysis.cause.interrupted_requests import main_victim
 from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, log_message
-from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.analysis.cause.related_faults import in_interval, related_faults
 from raftstorm.results.model.logs.lines import WARNING, Line
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
@@ -51,29 +50,14 @@ def describe_pause(pause: Pause, evidence: Evidence) -> str:
 
 
 def _when_stopped(pause: Pause, evidence: Evidence) -> str:
-    """Names the fault at which work stopped, or only the time if work went on after the fault had begun."""
-    if fault := _stopping_fault(pause.advanced.earliest, pause.operations, replica=None, evidence=evidence):
-        event = fault_event(fault, main_victim(fault), evidence)
-        if pause.advanced.earliest < event.moment_ns + IN_PROGRESS_NS:
-            return f"{event.moment}, when {event.node} {event.text}"
-    return f"at {format_time(pause.advanced.earliest)}"
-
-
-def _stopping_fault(
-    stopped_ns: int, operations: Sequence[int], replica: str | None, evidence: Evidence
-) -> Fault | None:
-    """Returns the first fault between the last advance and the oldest waiting request, or else the last earlier one.
-
-    The last advance was at `stopped_ns`. `operations` are event indexes, beginning with that of the oldest waiting
-    request. With a `replica`, only faults on it count. A fault that interrupts work is preferred."""
-    faults = [fault for fault in evidence.disruptions if fault.effective and victims(fault)]
-    faults = [fault for fault in faults if replica is None or replica in victims(fault)]
-    requests = evidence.operations_at(operations)
-    waiting_ns = max(stopped_ns, requests[0].done_ns) if requests else stopped_ns
-    if meanwhile := evidence.during(stopped_ns, waiting_ns + IN_PROGRESS_NS, faults):
-        return next(filter(interrupts, meanwhile), meanwhile[0])
-    earlier = evidence.during(0, stopped_ns, faults)
-    return earlier[-1] if earlier else None
+    """Names the fault at which work stopped, or only the time if there were several, or work went on after it began."""
+    stopped_ns = pause.advanced.earliest
+    faults = in_interval(stopped_ns, stopped_ns + IN_PROGRESS_NS, [], evidence).faults
+    if len(faults) == 1:
+        event = event_from_side(faults[0], [], evidence)
+        if stopped_ns < event.moment_ns + IN_PROGRESS_NS:
+            return f"{event.moment}, when {event.subject} {event.text}"
+    return f"at {format_time(stopped_ns)}"
 
 
 def _last_end(pause: Pause, evidence: Evidence) -> str:
@@ -96,37 +80,23 @@ def describe_resumption(pause: Pause, seen_ns: int, evidence: Evidence) -> str:
     fault = crashes[-1] if crashes else faults[-1]
     if not fault.id:  # only the final restart has none
         return "Work resumed only after the final restart"
-    event = fault_event(fault, main_victim(fault), evidence)
-    return f"Work resumed only after {event.node} {event.text} {event.moment}"
+    event = event_from_side(fault, [], evidence)
+    return f"Work resumed only after {event.subject} {event.text} {event.moment}"
 
 
 def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
-    """Explains a stall by the fault at which it began, and by what the workers or the stalled replica logged since."""
-    stopped_ns = whole(anomaly.details.get("time")) or 0
-    until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
-    node = anomaly.details.get("node")
-    replica = node if isinstance(node, str) else None  # None if it is an application's work that stalled
-    fault = _stopping_fault(stopped_ns, anomaly.operations, replica, evidence)
-    if fault is None:
+    """Explains a stall by its related faults, and by what the workers or the stalled replica logged since."""
+    related = related_faults(anomaly, evidence)
+    stopped_ns, replica = related.begin_ns, next(iter(related.nodes), None)
+    if not related.faults:
         return cause(UNKNOWN, [not_known(stopped_ns, evidence)], [position])
-
-    event = fault_event(fault, replica or main_victim(fault), evidence)
-    claims = [replace(event, text=event.as_sentence())]
-    if not replica:
-        claims += _crashes_at_end_of(fault, evidence)
+    claims, fault = describe_candidates(related, evidence), related.faults[0]
+    until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
     # A worker may finish one more job after the error that stops it, so that error may precede the stall.
     stopped_with_fault = stopped_ns < fault.until_ns + IN_PROGRESS_NS
     since_ns = fault.from_ns if stopped_with_fault else stopped_ns - IN_PROGRESS_NS
     claims += logged_reason(since_ns, until_ns, replica, evidence)
     return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
-
-
-def _crashes_at_end_of(fault: Fault, evidence: Evidence) -> Iterator[Claim]:
-    """Names the nodes that were down when a fault ended. Work had no chance to resume, so they may be to blame too."""
-    for other in evidence.during(fault.until_ns, fault.until_ns):
-        if other is not fault and other.id and other.effective and crash_effect(other):
-            event = fault_event(other, main_victim(other), evidence)
-            yield replace(event, text=f", and {event.node} {event.text} {event.moment}")
 
 
 def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:

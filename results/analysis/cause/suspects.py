@@ -8,9 +8,10 @@ from typing import NamedTuple
 from msgspec.structs import replace
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import observed_value
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operations.operation import BLIND_WRITES
+from raftstorm.checkers.operations.operation import ADDITIONS, BLIND_WRITES
 from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
     NEAR_NS,
@@ -18,13 +19,11 @@ from raftstorm.results.analysis.cause.disruptions import (
     final_server,
     served_elsewhere,
     servers_of,
-    victims,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import describe_operation, is_delete, operation_claim
 from raftstorm.results.analysis.cause.log_messages import recent_election
-from raftstorm.results.analysis.cause.missed_writes import disappearance, find_miss
-from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, find_miss, is_listing, missed_delete
 from raftstorm.results.storage.claims import FAILURE, Claim
 from raftstorm.results.storage.untrusted_values import plain, show
 
@@ -36,38 +35,25 @@ class Suspects(NamedTuple):
     """For each node, the period from when it was last known to be correct until it went wrong."""
     events: Sequence[Claim] = ()
     """What the anomaly consists of, such as a write and the read that missed it. The failure is the last."""
+    write_ns: int = 0
+    """When the missed or mishandled write was sent or last seen. Without such a write, the start of the run."""
 
     @property
     def end_ns(self) -> int:
         return max((end for _, end in self.periods.values()), default=0)
 
-    @property
-    def write_ns(self) -> int:
-        """When the missed or mishandled write was sent or last seen. Without such a write, the start of the run."""
-        if len(self.events) < 2 or self.events[0].operation is None:
-            return 0
-        begin, _ = self.events[0].span_ns
-        return begin
-
-    @property
-    def has_write(self) -> bool:
-        return self.write_ns > 0
-
-    def distance_ns(self, begin: int, end: int) -> int:
-        """Returns the time between a period and the closest event of the anomaly."""
-        spans = [event.span_ns for event in self.events] or [(self.end_ns, self.end_ns)]
-        return min(max(0, begin - until, since - end) for since, until in spans)
-
-    def hit_by(self, fault: Fault) -> list[str]:
-        """Returns the suspects that a fault hit during their periods."""
-        return [node for node, period in self.periods.items() if node in victims(fault) and fault.overlaps(*period)]
-
 
 def find_suspects(
-    kind: str, operations: Sequence[Operation], evidence: Evidence, write: Operation | None = None
+    kind: str,
+    operations: Sequence[Operation],
+    evidence: Evidence,
+    write: Operation | None = None,
+    mentioned: Sequence[Operation] = (),
 ) -> Suspects:
-    """Returns the servers of an anomaly's first wrong result. `write` is the mishandled operation, if known."""
-    wrong = max(operations, key=lambda operation: operation.done_ns)
+    """Returns the servers of an anomaly's first wrong result. `write` is the mishandled operation, if known.
+
+    `mentioned` are the further operations to which the anomaly's text refers."""
+    last = wrong = max(operations, key=lambda operation: operation.done_ns)
     if (miss := find_miss(kind, operations, evidence)) is not None:
         last_seen, wrong = disappearance(miss, evidence)
         write = write or last_seen
@@ -75,21 +61,35 @@ def find_suspects(
         return Suspects({})
     first_ns = min(operation.invoke.time for operation in operations)
     periods = {
-        node: (min(first_ns, _last_served_ns(node, wrong, evidence)) - NEAR_NS, wrong.done_ns)
-        for node in _possible_servers(wrong.node, wrong, evidence)
+        node: (min(first_ns, last_served_ns(node, wrong, evidence)) - NEAR_NS, wrong.done_ns)
+        for node in possible_servers(wrong, evidence)
     }
-    events = [replace(_operation_event(wrong), fact=FAILURE)]
+    needed = [op for op in (*operations, *mentioned) if op is not last]  # `wrong` stands for the last
+    if deleted := missed_delete(operations, evidence):
+        needed.append(deleted.write)
+    write_ns = 0
     if write is not None and write is not wrong and write.node and write.invoke.time <= wrong.done_ns:
-        events.insert(0, _operation_event(write))
+        needed.append(write)
+        write_ns = write.invoke.time
         for node in servers_of(write, evidence):
-            periods.setdefault(node, (write.invoke.time, min(write.done_ns + REPLICATION_NS, wrong.done_ns)))
-    return Suspects(periods, events)
+            periods.setdefault(node, (write_ns, min(write.done_ns + REPLICATION_NS, wrong.done_ns)))
+    others = evidence.operations_at(op.invoked for op in needed if op is not wrong and op.node)
+    return Suspects(periods, [*map(_operation_event, others), _failure_event(wrong, miss)], write_ns)
 
 
-def _possible_servers(node: str, operation: Operation, evidence: Evidence) -> list[str]:
+def _failure_event(wrong: Operation, miss: Miss | None) -> Claim:
+    failure = replace(_operation_event(wrong), fact=FAILURE)
+    if miss and miss.write.f in ADDITIONS and is_listing(wrong) and wrong.value and not miss.by_index:
+        return replace(failure, text=f"{failure.text}, without {show(miss.write.invoke.value, 40)}")
+    return failure
+
+
+def possible_servers(operation: Operation, evidence: Evidence) -> list[str]:
     """Returns the client's node, and the leader to which it may have forwarded the request.
 
     A log may show that leader's election before the polls do."""
+    if (node := operation.node) is None:
+        return []
     election = recent_election(operation.done_ns, evidence)
     is_local = operation.invoke.read in LOCAL_READS or evidence.isolation_at(node, operation.done_ns)
     if election and election.node and election.log_line and not is_local:
@@ -97,7 +97,7 @@ def _possible_servers(node: str, operation: Operation, evidence: Evidence) -> li
     return servers_of(operation, evidence)
 
 
-def _last_served_ns(node: str, wrong: Operation, evidence: Evidence) -> int:
+def last_served_ns(node: str, wrong: Operation, evidence: Evidence) -> int:
     """Returns when a node last showed a key's data. A read that it may have forwarded does not count."""
     on_key = evidence.on_key(wrong.key)
     for op in reversed(on_key):
@@ -115,6 +115,8 @@ def _operation_event(operation: Operation) -> Claim:
         text = f"refused {what}"
     elif operation.outcome is not EventType.OK:
         text = f"left unanswered {what}"
+    elif operation.f == "cas" and not operation.matched:
+        text = f"returned {show(observed_value(operation), 40)} to the {what}"
     elif operation.invoke.value is not None or is_delete(operation):
         text = f"acknowledged {what}"
     elif operation.f == "drain" and not value:

@@ -18,7 +18,7 @@ from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
-from raftstorm.results.storage.untrusted_values import is_flat, plain, whole
+from raftstorm.results.storage.untrusted_values import is_flat, listing, plain, whole
 from raftstorm.results.views.headline import anomaly_title
 from raftstorm.results.views.report.anomaly_diagram import (
     DiagramContext,
@@ -141,7 +141,8 @@ def _group_by_kind(views: Iterable[AnomalyView]) -> list[Group]:
 def _describe(
     number: int, anomaly: StoredAnomaly, model: RunModel, context: DiagramContext, drawn: bool
 ) -> AnomalyView:
-    operations = model.operations_at(anomaly.operations)
+    mentioned = [index for index in listing(anomaly.details.get("also_told_of")) if isinstance(index, int)]
+    operations = model.operations_at([*anomaly.operations, *mentioned])
     view = AnomalyView(
         number=number,
         kind=anomaly_title(anomaly),

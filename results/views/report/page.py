@@ -154,6 +154,7 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "results": formatting.worst_first(verdict.checkers),
         "symbols": formatting.SYMBOLS,
         "replay": data.replay_command,
+        "bug_report": data.bug_report,
         "facts": _facts(data),
         "missing": data.missing,
         "modes": modes(verdict),

@@ -81,7 +81,12 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     assert (failure["failure"]["id"], failure["trigger"]) == (bug["id"], bug["trigger"])
     assert (failure["seen"], failure["of"], failure["patterns"]) == (1, 1, bug["patterns"])
     assert f"FOUND  {bug['title']}, search" in summary
+    for text in (summary, *(Path("results/nights/latest", name).read_text() for name in ("summary.md", "index.html"))):
+        assert "Failure 1 is " in text.partition("Search of search")[2]
     assert "fails in 2 of 2 runs" in failure["story"]
+    assert "\nWrong data after a " in summary
+    issues = [path.read_text() for path in Path("results/nights/latest/issues/open").iterdir()]
+    assert any("## Steps" in issue and "raftstorm run reproducer.toml" in issue for issue in issues)
     assert Path("results/nights/latest", failure["artifact"], "schedule.toml").exists()
 
     assert command("nightly", "night.toml", "--seed=2") == 1
@@ -102,4 +107,4 @@ def test_a_loss_without_faults_gets_a_warning_or_fails_the_night(monkeypatch, ca
     summary = capsys.readouterr().out
     assert (" after no fault (runs/calm-0-" in summary) == (code == 0)
     assert ("also hides a failure without any fault" in summary) == (code == 0)
-    assert ("\nWrong data " in summary) == (code == 1)
+    assert ('to expect it: "set: lost' in summary) == (code == 1)

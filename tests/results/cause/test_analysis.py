@@ -123,12 +123,12 @@ def test_wrong_states_explain_the_rest() -> None:
     assert [(cause.rule, cause.anomalies) for cause in found] == [("answers-wait-for-commit", (1, 0))]
 
 
-def test_a_fault_that_only_coincides_is_listed_but_is_no_cause() -> None:
+def test_without_a_rule_the_cause_is_the_only_fault_or_the_reduced_schedule() -> None:
     cut = story([done(100, 120, "read", 7, index=12), isolated("n1", 40, None)], {"n1": [was(0, "follower", 1, 9)]})
     [found] = find_causes(verdict_with({"kind": "odd", "operations": [2]}), cut)
-    assert (found.text, found.is_missing) == ("not known: shrink the run to see which faults it needs", True)
+    assert found.text.endswith("for the rest of the run, the only fault around that time")
     assert found.events[0].as_event() == "0.06 s n1 was cut off from n2, n3, n4 and n5 for the rest of the run"
-    reduced = replace(cut, run={**cut.run, "shrunk": "cut off the leader: fails in 3 of 3 runs"})
+    reduced = replace(cut, nemesis=(), run={**cut.run, "shrunk": "cut off the leader: fails in 3 of 3 runs"})
     [found] = find_causes(verdict_with({"kind": "odd", "operations": [2]}), reduced)
     assert (found.text, found.is_missing) == ("This run is reduced to: cut off the leader: fails in 3 of 3 runs", False)
     alone = Evidence.of(History([]))

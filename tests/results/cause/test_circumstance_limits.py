@@ -74,5 +74,4 @@ def test_an_anomaly_without_operations_has_no_circumstance():
 
 def test_an_operation_that_the_suspect_acknowledged_is_the_most_convincing():
     evidence = run(ADD, op(2000, "add", 8, "n2"), op(3000, "add", 9, outcome="info"))
-    direct, forwarded, unanswered = (Circumstance("", each, [], ["n1", "n2"]).rank for each in evidence.operations)
-    assert direct < forwarded == unanswered
+    assert [Circumstance("", each, [], ["n1", "n2"]).is_direct for each in evidence.operations] == [True, False, False]

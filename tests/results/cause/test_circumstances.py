@@ -74,7 +74,7 @@ CASES = [
     ("stale-read", [WRITE, STALE, hit("kill", 1000, 1900, "n3")], STEADY, "restarted-node", "after it restarted"),
     ("stale-read", [WRITE, STALE, CAUGHT_UP], STEADY, "lagging-node", "showed it 100 ms later. No fault was active"),
     ("duplicated", [TIMED_OUT, TWICE], STEADY, "applied-twice-after-timeout", "no definite response through n1"),
-    ("duplicated", [ADD, TWICE, hit("kill", 1500, 2000, "n1")], STEADY, "applied-twice-after-crash", "410 ms before"),
+    ("duplicated", [ADD, TWICE, hit("kill", 1500, 2000, "n1")], STEADY, "applied-twice-after-crash", "n1 was stopped"),
     # Faults that merely coincide explain nothing, but they are never denied.
     ("lost", [ADD, MISSED], STEADY, "", "not known: no fault had been injected"),
     (
@@ -82,12 +82,12 @@ CASES = [
         [ADD, MISSED, hit("kill", 100, 200, "n1")],
         STEADY,
         "",
-        "not known: shrink",
+        "the only fault around",
     ),
-    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "not known: shrink"),
+    ("lost", [ADD, MISSED, hit("kill", 1000, 2000, "n4")], STEADY, "", "the only fault around"),
     ("lost", [ADD, MISSED, isolated("n1", 1000, 5000)], STEADY, "", "At 1.0 s, n1 was cut off"),
     ("lost-element", [ADD, MISSED, hit("kill", 8000, 8500, "n2")], STEADY, "", "n2 was stopped"),
-    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "not known: shrink"),
+    ("stale-read", [WRITE, STALE, hit("kill", 1500, 5000, "n1")], STEADY, "", "the only fault around"),
 ]
 
 

@@ -49,21 +49,22 @@ def test_a_warning_about_a_damaged_file_is_quoted_unless_the_crash_repeats_it(er
 
 
 @pytest.mark.parametrize(
-    ("faults", "details", "sentence"),
+    ("faults", "details", "ids"),
     [
-        ([KILL, hit("kill", 6000, 6500, "n1")], {}, "At 6.0 s, n1 was stopped"),
-        ([KILL, hit("kill", 6000, 6500, "n1")], {"time": 5000 * MS}, "At 3.0 s, n1 was stopped"),
-        ([KILL, unconfirmed(hit("kill", 6000, 6500, "n1"))], {}, "At 3.0 s, n1 was stopped"),
-        ([KILL, hit("pause", 6000, 6500, "n1")], {}, "At 3.0 s, n1 was stopped"),
-        ([hit("pause", 6000, 6500, "n1")], {}, "At 6.0 s, n1 was paused until 6.5 s"),
+        ([KILL, hit("kill", 6000, 6500, "n1")], {}, ["kill@3000", "kill@6000"]),
+        ([KILL, hit("kill", 6000, 6500, "n1")], {"first_failed": 3100 * MS}, ["kill@3000", "kill@6000"]),
+        ([KILL, hit("kill", 12_000, 12_500, "n1")], {"first_failed": 3100 * MS}, ["kill@3000"]),
+        ([unconfirmed(KILL), hit("kill", 6000, 6500, "n1")], {}, ["kill@6000", "kill@3000"]),
+        ([KILL, hit("pause", 9000, 9500, "n1")], {"last_served": 8000 * MS}, ["pause@9000"]),
     ],
 )
-def test_an_outage_follows_the_last_fault_and_preferably_a_confirmed_crash(faults, details, sentence):
+def test_an_outage_follows_the_faults_from_its_last_success_until_it_could_have_recovered(faults, details, ids):
     found = outage_cause(0, anomaly("stuck-node", node="n1", **details), run(op(1000, "read", 1), *faults))
-    assert found.text == f"n1 last served a request at 1.0 s. {sentence}"
+    assert [claim.fault for claim in found.claims if claim.fault] == ids
+    assert found.needs_shrinking == (len(ids) > 1)
 
 
-@pytest.mark.parametrize(("until", "rest"), [(7000, ", and then kept logging: no space"), (END, "")])
+@pytest.mark.parametrize(("until", "rest"), [(7000, ", and n1 then kept logging: no space"), (END, "")])
 def test_an_error_is_quoted_if_it_lasted_as_long_as_the_outage(until, rest):
     evidence = run(KILL, logs={"n1": log(*((time, "ERROR no space") for time in (4000, 5000, 6000)))})
     found = outage_cause(0, anomaly("stuck-node", node="n1", until=until * MS), evidence)

@@ -2,10 +2,10 @@
 
 import pytest
 
-from raftstorm.results.analysis.cause.interrupted_requests import follow_request, is_application, main_victim
+from raftstorm.results.analysis.cause.account import event_from_side
+from raftstorm.results.analysis.cause.interrupted_requests import follow_request
 from tests.results.cause.short_runs import (
     APPLICATION,
-    STEADY,
     first_and_last,
     hit,
     op,
@@ -22,20 +22,10 @@ def follow(kind, *events):
     return follow_request(kind, first_and_last(evidence), evidence)
 
 
-@pytest.mark.parametrize(
-    ("front_ends", "more", "expected"),
-    [
-        ([{"stateless": True}] * 2, {}, True),
-        ([{"stateless": True}] * 2, {"leaders": STEADY}, False),
-        ([{}], {}, False),
-        ([{"calls": ["db"]}], {}, True),
-        ([{"calls": ["db"]}] * 2, {}, False),
-        ([{"calls": ["db"]}] * 2, {"options": {"read-mode": "eventual"}}, True),
-    ],
-)
-def test_an_application_has_no_leader_and_its_front_ends_pass_the_work_on(front_ends, more, expected):
-    nodes = [{"name": f"api{number}", "role": "api", "clients": True, **each} for number, each in enumerate(front_ends)]
-    assert is_application(run(topology=[*nodes, {"name": "db", "role": "db"}], **more)) is expected
+@pytest.mark.parametrize(("node", "is_forwarded"), [("n1", True), ("n4", False)])
+def test_a_request_is_followed_if_the_role_of_its_node_forwards_it(node, is_forwarded):
+    evidence = run(op(1000, "add", 7, node), topology=APPLICATION)
+    assert evidence.is_forwarded(evidence.operations[0]) is is_forwarded
 
 
 @pytest.mark.parametrize(
@@ -43,7 +33,7 @@ def test_an_application_has_no_leader_and_its_front_ends_pass_the_work_on(front_
     [
         ("lost", [MISSED], ", but no read ever showed it"),
         ("lost", [op(2000, "add", 7), MISSED], ", but no read ever showed it"),
-        ("stale-read", [MISSED], ""),
+        ("stale-read", [MISSED], ", but a later read did not show it"),
         ("duplicated", [op(9000, "read", [7, 7])], ", and it took effect more than once"),
     ],
 )
@@ -56,10 +46,9 @@ def test_the_request_its_outcome_and_the_fault_are_stated(kind, events, outcome)
     ("kind", "meanwhile", "is_blamed"),
     [
         ("lost", [op(3000, "read", [7])], False),
-        ("lost", [op(2000, "add", 8), op(3000, "read", [8])], False),
-        ("lost", [op(1005, "add", 8), op(3000, "read", [8])], True),
-        ("lost", [op(3000, "read", [8]), op(4000, "add", 8)], True),
-        ("lost", [op(3000, "read", [8])], True),
+        ("lost", [op(2000, "add", 8), op(3000, "read", [8], read="eventual")], False),
+        ("lost", [op(1005, "add", 8), op(3000, "read", [8], read="eventual")], True),
+        ("lost", [op(3000, "read", [8], read="eventual")], True),
         ("duplicated", [op(3000, "read", [7, 7])], False),
         ("duplicated", [op(3000, "read", [7, 7], key="r2")], True),
     ],
@@ -89,4 +78,5 @@ def test_a_fault_on_another_front_end_has_no_part_in_a_race(node, circumstance):
 
 @pytest.mark.parametrize(("servers", "node"), [([], "n2"), (["n1"], "n1")])
 def test_a_fault_is_described_from_the_side_of_the_server_or_else_the_sender(servers, node):
-    assert main_victim(run(hit("partition", 1000, 2000, cut=["n2->n1"])).faults[0], servers) == node
+    evidence = run(hit("partition", 1000, 2000, cut=["n2->n1"]))
+    assert event_from_side(evidence.faults[0], servers, evidence).node == node

@@ -99,8 +99,8 @@ def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error()
     assert found.sentence == "n1 cannot restart: Bad file format reading the append only file a.2.aof"
     assert verdict["failures"][0]["title"] == "cannot restart: Bad file format reading the append only file"
     assert found.cause_text == (
-        "At 9.1 s, n1 lost power, and data/a.2.aof lost its 257 unsynced bytes; earlier, at 1.0 s, n1 got EIO "
-        "from its syncs until 2.0 s. n1 last responded at 9.0 s, and has failed at every start since 10.5 s"
+        "2 faults may be related: at 9.1 s, n1 lost power, and data/a.2.aof lost its 257 unsynced bytes; at 1.0 s, "
+        "n1 got EIO from its syncs until 2.0 s. n1 last responded at 9.0 s, and has failed at every start since 10.5 s"
     )
     assert [event.text.split()[0] for event in found.events] == ["got", "exited:", "lost", "failed"]
     assert ("syncfs" in summary(verdict), "syncfs" in summary(verdict, verbose=True)) == (False, True)
@@ -210,15 +210,15 @@ def test_a_stale_read_names_the_wrong_clock_of_its_server(node, end, named):
 @pytest.mark.parametrize(
     ("details", "text"),
     [
-        ({"node": "n1"}, "n1 last served a request at 1.0 s. At 3.0 s, n1 was stopped"),
-        ({}, "The cluster last served a request at 2.0 s. At 5.0 s, n2 was stopped"),
-        ({"node": "n3"}, "n3 last served a request at 1.5 s"),
+        ({"node": "n1"}, "n1 last served a request at 1.0 s. 3 faults may be related: at 3.0 s, n1 was stopped"),
+        ({}, "The cluster last served a request at 2.0 s. 3 faults may be related: at 3.0 s, n1"),
+        ({"node": "n2"}, "n2 last served a request at 2.0 s. 3 faults may be related: at 5.0 s, n2"),
     ],
 )
-def test_an_outage_is_traced_to_the_last_restart_since_the_node_served(details, text):
+def test_an_outage_is_traced_to_the_faults_since_the_node_served(details, text):
     events = [read(1000), read(1500, "n3"), read(2000, "n2"), fault("kill", 3000, 3500, targets=["n1"])]
     events += [fault("pause", 4000, 4500, "f2", targets=["n1"]), fault("kill", 5000, 5500, "f3", targets=["n2"])]
-    assert explained("stuck-node", events, "recovery", time=6000 * MS, **details).cause_text == text
+    assert explained("stuck-node", events, "recovery", time=6000 * MS, **details).cause_text.startswith(text)
 
 
 def logged_at(*lines):
@@ -252,7 +252,7 @@ def test_a_stuck_node_is_explained_by_an_error_that_only_it_has_kept_logging_sin
     details = {"node": "n1", "time": 3500 * MS, "until": 24000 * MS}
     anomaly = {"kind": "stuck-node", "text": "", "checker": "recovery", "operations": [], "details": details}
     [headline] = headlines(with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence))
-    assert headline.cause_text.partition("n1 was stopped, and then kept logging: ")[2] == quoted
+    assert headline.cause_text.partition("n1 was stopped, and n1 then kept logging: ")[2] == quoted
 
 
 def crash_story(events, lines, error="ERROR cannot load snapshots", lives=((0, 3000, 137), (8000, 9000, 1))):
@@ -287,10 +287,10 @@ def power(at, *paths, names=(), number=1):
             "creating d/snapshots/b",
             "ext4",
         ),
-        ([power(3000, names=["creating d/x"]), power(5000, number=2)], [], "At 5.0 s, n1 lost power", ""),
+        ([power(3000, names=["creating d/x"]), power(5000, number=2)], [], "related: at 5.0 s, n1", "creating d/x"),
         ([power(3000, names=["renaming d/t to d/x", "creating d/log"])], [], "At 3.0 s", "creating d/log"),
         ([power(300, "d/snapshots/b", "d/7-1/a")], [(8500, "WARN bad id=7-1")], "n1 last responded", ""),
-        ([power(3000), fault("pause", 8500, 8600, "f2", targets=["n1"])], [], "At 3.0 s, n1 lost power", ""),
+        ([power(3000), fault("pause", 8500, 8600, "f2", targets=["n1"])], [], "at 3.0 s, n1 lost power", ""),
         ([fault("pause", 8500, 8600, targets=["n1"])], [], "At 8.5 s, n1 was paused", ""),
         ([power(2990)], [], "n1 lost power. n1 last responded at 3.0 s, and failed at 9.0 s", ""),
     ],
@@ -302,16 +302,20 @@ def test_what_a_crash_is_traced_to(events, lines, words, caveat):
     assert [caveat in text for text in found.caveats] == ([True] if caveat else [])
 
 
-def test_the_last_fault_on_a_service_that_the_node_calls_is_named():
+def test_a_crash_long_after_any_fault_lists_all_earlier_ones():
     evidence = story(
         [read(8000), fault("pause", 1000, 1100, targets=["n1"]), fault("kill", 2000, 2100, "f2", targets=["n2"])]
     )
-    topology = [{"name": "n1", "role": "worker", "calls": ["db"]}, {"name": "n2", "role": "db"}]
     exited = ServerExit(node="n1", code=1, started=0, earliest=9000 * MS, time=9000 * MS)
     verdict = verdict_object([check_exits([exited], [])], History([]), ())
-    assert with_causes(verdict, evidence)["cause"]["text"].startswith("At 1.0 s, n1 was paused")
-    evidence = replace(evidence, run={**evidence.run, "topology": topology})
-    assert with_causes(verdict, evidence)["cause"]["text"].startswith("At 2.0 s, n2 was stopped")
+    assert with_causes(verdict, evidence)["cause"]["text"].startswith("2 faults may be related: at 1.0 s, n1 was")
+
+
+def test_a_server_that_fails_at_every_start_follows_its_stop_although_its_reads_go_elsewhere():
+    events = [done(900, 905, "add", 1, index=None), *map(read, range(500, 9000, 400)), power(1000)]
+    events += [fault("disk", 4000, 6000, "f2", targets=["n1"], shape="slow"), fault("clock", 0, 8000, "f3")]
+    [found] = headlines(explain([(0, 1000, 137), (2000, 5000, 1), (6000, 9000, 1)], events))
+    assert found.cause_text.startswith("At 1.0 s, n1 lost power. n1 last responded at 0.9 s")
 
 
 @pytest.mark.parametrize(

@@ -4,18 +4,16 @@ import msgspec
 import pytest
 from msgspec import structs
 
-from raftstorm.checkers.events import EventType
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.storage.claims import Claim, cause
 from tests.results.cause.short_runs import (
-    APPLICATION,
     anomaly,
     final_restart,
     first_and_last,
     hit,
     op,
     run,
-    with_result,
+    unconfirmed,
 )
 from tests.results.cause.story import MS
 
@@ -38,19 +36,15 @@ def terms_of(kind, evidence, **more):
     return {*details_of(kind, evidence, **more)["after"]} - GENERAL_TERMS
 
 
-def unverified(events):
-    return with_result(events, type=EventType.FAIL, error="no-effect")
-
-
 @pytest.mark.parametrize(
     ("kind", "events", "more", "terms"),
     [
         ("wrong", [PAUSE, KILL], {}, {"pause", "kill"}),
         ("wrong", [PAUSE, KILL], {"time": 3000 * MS}, {"pause"}),
         ("wrong", [PAUSE, KILL], {"time": 7000 * MS}, {"pause", "kill"}),
-        ("node-failed", [PAUSE, KILL], {"time": 7000 * MS}, {"kill"}),
+        ("node-failed", [PAUSE, op(5000, "read", 1), KILL], {"time": 7000 * MS, "node": "n1"}, {"kill"}),
         ("node-failed", [PAUSE, KILL], {}, {"pause", "kill"}),
-        ("stalled", [PAUSE, KILL], {"cited": "pause@1000"}, {"pause"}),
+        ("stalled", [PAUSE, KILL], {"time": 5900 * MS}, {"kill"}),
         ("stalled", [PAUSE, KILL], {}, {"pause", "kill"}),
         ("read-of-failed-write", [KILL], {}, {"kill"}),
         # A fault that ended long before a write cannot have lost it.
@@ -67,27 +61,27 @@ def unverified(events):
         ("wrong", [hit("packets", 100, None, "n1"), KILL], {}, {"kill"}),
         ("wrong", [hit("pause", 100, None, "n1"), KILL], {}, {"pause", "kill"}),
         ("wrong", [KILL, TRIGGER], {}, {"kill"}),
-        ("wrong", [TRIGGER], {}, {"trigger"}),
+        ("wrong", [TRIGGER], {}, {"no fault"}),
         ("wrong", [KILL, hit("trigger", 7000, 7500, steps=["kill"])], {}, {"kill", "trigger"}),
         ("wrong", [KILL, hit("cpu", 7000, 7500, "n1")], {}, {"kill", "cpu"}),
-        ("wrong", [unverified(KILL), unverified(hit("cpu", 7000, 7500, "n1"))], {}, {"kill"}),
+        ("wrong", [unconfirmed(KILL)], {}, {"kill"}),
     ],
 )
 def test_what_an_anomaly_came_after(kind, events, more, terms):
     assert terms_of(kind, run(*events), **more) == terms
 
 
-def test_in_an_application_only_the_faults_during_the_request_count():
-    events = [op(1000, "write", 7), PAUSE, KILL, op(9000, "read", 6)]
-    assert terms_of("stale-read", run(*events)) == {"pause", "kill"}
-    assert terms_of("stale-read", run(*events, topology=APPLICATION)) == {"pause"}
+def test_a_write_that_no_read_showed_follows_the_faults_since_the_last_that_was_kept():
+    kept, dropped = op(5000, "add", 6), op(12_000, "add", 7)
+    evidence = run(PAUSE, kept, KILL, dropped, op(15_000, "read", [6]))
+    verdict = msgspec.to_builtins({"anomalies": [anomaly("lost", evidence.operations[1:])]})
+    assert with_circumstances(verdict, evidence)["anomalies"][0]["details"]["candidates"] == ["kill@6000"]
 
 
 @pytest.mark.parametrize(
     ("events", "cited", "suspect"),
     [
         ([PAUSE, KILL], None, "kill@6000"),
-        ([PAUSE, KILL], "pause@1000", "pause@1000"),
         ([KILL, hit("cpu", 7000, 7500, "n1")], None, "kill@6000"),
         ([hit("cpu", 7000, 7500, "n1")], None, "cpu@7000"),
         ([final_restart(8000)], None, ""),
@@ -95,15 +89,15 @@ def test_in_an_application_only_the_faults_during_the_request_count():
         ([*STALE, hit("clock", 4500, 5500, "n2"), KILL], None, "kill@6000"),
     ],
 )
-def test_the_likeliest_fault_is_an_outage_of_the_reader_or_a_cited_one_or_the_last(events, cited, suspect):
+def test_the_likeliest_fault_is_an_outage_of_the_reader_or_else_the_last(events, cited, suspect):
     assert details_of("stale-read", run(*events), cited=cited)["suspect"] == suspect
 
 
 @pytest.mark.parametrize(
     ("value", "outcome", "suspect"), [(7, "fail", "pause@1000"), (8, "fail", "kill@6000"), (7, "info", "kill@6000")]
 )
-def test_a_failed_write_that_was_read_follows_the_last_outage_before_it(value, outcome, suspect):
-    write = op(4000, "write", value, outcome=outcome)
+def test_a_failed_write_that_was_read_follows_the_faults_around_it(value, outcome, suspect):
+    write = op(2500, "write", value, outcome=outcome)
     evidence = run(PAUSE, hit("clock", 3000, 3500, "n1"), write, KILL, op(9000, "read", 7))
     assert details_of("read-of-failed-write", evidence)["suspect"] == suspect
 

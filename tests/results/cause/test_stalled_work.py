@@ -9,7 +9,6 @@ from tests.results.cause.short_runs import (
     APPLICATION,
     END,
     anomaly,
-    final_restart,
     hit,
     log,
     op,
@@ -21,6 +20,7 @@ from tests.results.cause.story import MS
 
 KILL = hit("kill", 4000, 6000, "n4")
 KILLED = "At 4.0 s, n4 was stopped"
+BOTH = "2 faults may be related: at 4.0 s, n4 was stopped; "
 TRACEBACK = '\nTraceback (most recent call last):\n  File "worker.py", line 1\nKeyError: 7'
 
 
@@ -36,19 +36,12 @@ def explain(*events, stopped=5000, logs=None, **details):
         ([hit("kill", 9000, 9500, "n4")], "not known: no fault had been injected"),
         # The period reaches to the oldest waiting request.
         ([hit("kill", 9000, 9500, "n4"), op(8000, "add", 1)], "At 9.0 s, n4 was stopped"),
-        ([hit("kill", 1000, 1500, "n3"), hit("kill", 2000, 2500, "n4")], "At 2.0 s, n4 was stopped"),
-        ([KILL, hit("kill", 6500, 7000, "n3")], KILLED),
-        ([hit("cpu", 3000, 5500, "n3"), KILL], KILLED),
-        (
-            [hit("reset", 3000, 5500, "n3", every_s=1), hit("cpu", 2000, 5500, "n4")],
-            "At 3.0 s, n3 was under the fault reset until 5.5 s",
-        ),
-        ([unconfirmed(hit("kill", 3000, 7000, "n3")), KILL], KILLED),
-        ([hit("pause", 3000, 5500), KILL], KILLED),
-        # A node that was down when the fault ended is named too.
-        ([KILL, hit("kill", 5500, 7000, "n3")], f"{KILLED}, and n3 was stopped at 5.5 s"),
-        ([KILL, hit("cpu", 5500, 7000, "n3")], KILLED),
-        ([KILL, final_restart(6020)], KILLED),
+        ([hit("kill", 1000, 1500, "n3"), KILL, hit("kill", 15_000, 15_500, "n3")], KILLED),
+        ([hit("kill", 1000, 1500, "n3")], "At 1.0 s, n3 was stopped"),
+        # Work had no time to resume between these two.
+        ([KILL, hit("kill", 8000, 8500, "n3")], f"{BOTH}at 8.0 s, n3 was stopped"),
+        ([hit("cpu", 3000, 5500, "n3"), KILL], f"{BOTH}at 3.0 s, n3 was under the fault cpu until 5.5 s"),
+        ([KILL, hit("pause", 5500, 7000)], f"{BOTH}at 5.5 s, the system was paused until 7.0 s"),
     ],
 )
 def test_a_stall_is_explained_by_the_fault_at_which_it_began(events, text):
@@ -56,18 +49,18 @@ def test_a_stall_is_explained_by_the_fault_at_which_it_began(events, text):
 
 
 @pytest.mark.parametrize(("kill", "details"), [(KILL, {"node": "n2"}), (unconfirmed(KILL), {})])
-def test_a_fault_that_does_not_explain_a_stall_is_not_denied(kill, details):
+def test_a_fault_on_another_node_or_an_unconfirmed_one_is_a_candidate(kill, details):
     evidence = run(kill)
     stall = {"kind": "stalled", "details": {"time": 5000 * MS, **details}}
     verdict = with_circumstances(with_causes({"verdict": "invalid", "anomalies": [stall]}, evidence), evidence)
-    assert verdict["cause"]["text"] == "not known: shrink the run to see which faults it needs"
+    assert verdict["cause"]["text"].startswith("At 4.0 s, n4 was")
     assert "kill" in verdict["anomalies"][0]["details"]["after"]
 
 
-def test_only_its_own_faults_and_errors_explain_a_stalled_replica():
+def test_its_own_faults_and_errors_come_first_for_a_stalled_replica():
     logs = {"n2": log((7000, "ERROR cannot apply")), "n3": log((6000, "ERROR job failed"))}
     found = explain(hit("kill", 3000, 9000, "n4"), hit("kill", 4000, 6000, "n1", "n2"), node="n2", logs=logs)
-    assert found.text == "At 4.0 s, n2 was stopped, like n1. n2 logged: cannot apply"
+    assert found.text.endswith(": at 4.0 s, n2 was stopped, like n1; at 3.0 s, n4 was stopped. n2 logged: cannot apply")
     assert found.circumstance == "stalled"
 
 

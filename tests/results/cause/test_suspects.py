@@ -4,12 +4,13 @@ from dataclasses import replace
 
 import pytest
 
+from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.disruptions import confirmed_leaders, served_elsewhere, servers_of, successor
-from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
-from raftstorm.results.storage.claims import Claim
+from raftstorm.results.analysis.cause.suspects import find_suspects
 from tests.results.cause.short_runs import (
     END,
     FAILOVER,
+    anomaly,
     hit,
     log,
     op,
@@ -79,10 +80,6 @@ def test_the_response_to_an_earlier_mishandled_operation_precedes_the_failure(wr
     assert [event.text for event in events] == [*texts, "returned 6 to the read of r1"]
 
 
-def test_an_event_that_is_no_operation_is_not_taken_for_a_write():
-    assert not Suspects({}, [Claim(text="exited", time=1), Claim(text="crashed", time=2)]).has_write
-
-
 @pytest.mark.parametrize(
     ("time", "node", "faults", "servers"),
     [
@@ -123,3 +120,12 @@ def test_the_successor_is_the_first_later_leader_in_a_period(old, begin, end, no
     evidence = run(leaders={"n1": (0, 3000), "n2": (3500, 5000), "n3": (5500, END)})
     found = successor(evidence.leaderships[old], begin * MS, end * MS, evidence)
     assert (found and found.node) == node
+
+
+def test_the_events_have_every_operation_of_the_counterexample():
+    writes = [op(1000 * number, "write", number) for number in range(1, 7)]
+    evidence = run(*writes, op(8000, "write", None), STALE, hit("kill", 8500, 8600, "n3"))
+    mentioned, *core = evidence.operations
+    [found] = causes([anomaly("stale-read", core, also_told_of=[mentioned.invoked])], evidence)
+    assert [event.operation for event in found.events if not event.fault] == [op.invoked for op in evidence.operations]
+    assert found.events[-2].fault == "kill@8500"

@@ -78,13 +78,16 @@ def test_an_anomaly_without_any_related_event(run_json, text):
 def test_a_missed_delete_is_stated():
     evidence = run(op(1100, "write", None), STALE)
     found = explain(evidence, anomaly("stale-read", evidence.operations))["cause"]
-    assert found["text"] == f"{NO_FAULT}. The key had been deleted at 1.1 s"
+    assert "acknowledged delete of r1" in [event["text"] for event in found["account"]]
 
 
 def test_an_explained_anomaly_is_the_clearest_example():
     evidence = run(hit("kill", 5000, 6000, "n2"))
-    found = explain(evidence, anomaly("wrong", node="n1"), anomaly("wrong", node="n2"))["cause"]
-    assert (found["text"], [*found["anomalies"]]) == ("At 5.0 s, n2 was stopped, the only outage meanwhile", [1, 0])
+    found = explain(evidence, anomaly("wrong", node="n1", time=1), anomaly("wrong", node="n2"))["cause"]
+    assert (found["text"], [*found["anomalies"]]) == (
+        "At 5.0 s, n2 was stopped, the only fault around that time",
+        [1, 0],
+    )
 
 
 @pytest.mark.parametrize(

@@ -116,7 +116,7 @@ class Search(Reducer):
     def _read(self, occurrence, template):
         episodes = [each._replace(took_s=each.length_s + 1) for each in split_episodes(self.scripts[template.number])]
         suspect = episodes[occurrence.finding.episode or 0].faults[0].note
-        return Recording(faults=(), length_s=30, episodes=episodes, ids_in_report=[suspect])
+        return Recording(faults=(), length_s=30, episodes=episodes, related_ids=[suspect])
 
 
 def hiding(outcomes):

@@ -96,12 +96,23 @@ def test_a_guess_gives_its_fault_ample_time_within_the_length_of_the_recording(u
 def test_the_whole_run_is_followed_by_the_likeliest_faults():
     schedules = [schedule_of(each, RUN) for each in guesses(RUN)]
     kinds = ["".join(fault.kind for fault in each.script.faults) for each in schedules]
-    assert kinds == ["abcdefghijkl", "h", "g", "f", "", "h", "gh", "hhh", "abcdefghijkl"]
-    assert [each.final_restart for each in schedules] == [True, False, False, False, True, True, False, False, True]
+    assert kinds == ["abcdefghijkl", "h", "g", "f", "", "h", "gh", "hhh", "abcdefgh", "abcdefghijkl"]
+    assert [each.final_restart for each in schedules] == [
+        True,
+        False,
+        False,
+        False,
+        True,
+        True,
+        False,
+        False,
+        True,
+        True,
+    ]
 
 
 def test_a_fault_that_repeats_a_likelier_one_is_not_guessed_again():
-    recording = Recording(faults=[recorded("a", 2, 3), recorded("a", 30, 35)], length_s=60, anomaly_times_s=[31])
+    recording = Recording(faults=[recorded("a", 2, 3), recorded("a", 30, 35)], length_s=60, failed_s=31)
     assert FIRST not in [each.faults for each in guesses(recording)]
 
 

@@ -16,6 +16,7 @@ from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
 from raftstorm.harness.schedules.timeline import TimedCommand
 from tests.harness.exploring.real_shrink.test_search import BOTH, Cluster, unknown
+from tests.harness.exploring.test_bugs import finding, outcome
 
 FAILED_OVER = Condition(new_leader=True)
 
@@ -50,7 +51,7 @@ def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, 
         counts = Counter(each.kind for each in schedule.script.faults if each.end_when == FAILED_OVER)
         return 1 - (1 - chance) ** min(counts[kind] for kind in needed)
 
-    recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), ids_in_report=["f11-1"])
+    recording = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related_ids=["f11-1"])
     shrunk = Cluster(behavior, recording, seed=seed).shrinker.shrink()
     assert shrunk.schedule.script.kinds == tuple(needed)
     assert (shrunk.rate.runs, shrunk.rate.failed >= 4) == (5, True)
@@ -106,7 +107,7 @@ def test_a_change_of_the_load_moves_with_its_episode():
     assert [each.loads for each in split_episodes(unlabelled)] == [(), ()]
 
 
-RECORDING = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), ids_in_report=["f3"])
+RECORDING = Recording(faults=(), length_s=48, episodes=split_episodes(DENSE), related_ids=["f3"])
 
 
 def shrink(behavior, recording=RECORDING, **options):
@@ -147,7 +148,7 @@ def test_of_several_episodes_of_a_kind_one_remains():
 def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
     setting = Setting("rate", "--rate 9")
     episodes = split_episodes(Script((fault("clock", -1, 60), *DENSE.faults)))
-    recording = replace(RECORDING, episodes=episodes, ids_in_report=["f1", "f4"], settings=[setting])
+    recording = replace(RECORDING, episodes=episodes, related_ids=["f1", "f4"], settings=[setting])
     shrunk, trials = shrink(
         lambda counts, schedule: counts["c"] and (not is_needed or (counts["clock"] and not schedule.removed)),
         recording,
@@ -188,7 +189,7 @@ LAG = (
 def lagging(*related, **more):
     effects = {"kill": {Effect.STOPS_PROCESS}, "partition": {Effect.CUTS_LINKS}, "clock": {Effect.SKEWS_CLOCK}}
     episodes = split_episodes(Script(LAG))
-    return Recording(faults=(), length_s=7, episodes=episodes, ids_in_report=related, effects=effects, **more)
+    return Recording(faults=(), length_s=7, episodes=episodes, related_ids=related, effects=effects, **more)
 
 
 @pytest.mark.parametrize(
@@ -218,12 +219,12 @@ def test_a_power_failure_that_tore_a_write_by_chance_becomes_one_that_always_doe
     shrunk, _ = shrink(
         lambda _, schedule: any(each.variant == "torn-one" for each in schedule.script.faults), recording
     )
-    assert shrunk.schedule.recipe == "power off a node in the middle of a write, 3 times"
+    assert shrunk.schedule.recipe == "power off a node in the middle of a write, once"
 
 
 def test_an_episode_shrinks_to_the_one_outage_that_it_needs():
     shrunk, _ = shrink(lambda counts, _: counts["partition"], lagging("f2"))
-    assert shrunk.schedule.recipe == "isolate n1 for 60 writes, 3 times"
+    assert shrunk.schedule.recipe == "isolate n1 for 60 writes, once"
 
 
 def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken():
@@ -231,7 +232,7 @@ def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken
         return bool(schedule.script.faults) and (BOTH if "partition" in schedule.script.kinds else 1)
 
     cluster = Cluster(behavior, lagging("f2", harsher_crashes={"kill": "all"}), jobs=3)
-    assert cluster.shrinker.shrink().schedule.recipe == "kill all nodes, 3 times"
+    assert cluster.shrinker.shrink().schedule.recipe == "kill all nodes, once"
 
 
 def test_an_episode_of_several_faults_may_be_played_only_once():
@@ -254,6 +255,24 @@ def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_tim
                 cluster.progress.budget_s = 0
         return bool(schedule.script.faults) and len(short) < 3
 
-    cluster = Cluster(behavior, replace(RECORDING, ids_in_report=["f11-1"]))
+    cluster = Cluster(behavior, replace(RECORDING, related_ids=["f11-1"]))
     shrunk = cluster.shrinker.shrink()
     assert (len(short), shrunk.schedule.recipe) == (3, "c leader, 25 times")
+
+
+@pytest.mark.parametrize(("first", "recipe"), [(0, "once"), (1, "4 times"), (4, "11 times"), (20, "25 times")])
+@pytest.mark.parametrize("budget_s", [45, 3600], ids=["one trial", "measured"])
+def test_a_schedule_is_cut_to_what_its_rate_needs(first, recipe, budget_s):
+    failed = outcome(0, [finding("lost", "cut", episode=first)])
+    recording = replace(RECORDING, needs_faults=True)
+    shrunk, _ = shrink(
+        lambda counts, _: counts["c"] > first and failed, recording, budget_s=budget_s, short_enough_s=60
+    )
+    assert shrunk.schedule.recipe == shrunk.example.schedule.recipe == f"c leader, {recipe}"
+
+
+@pytest.mark.parametrize("disk_ids", [{"f3", ""}, {"f3"}])
+def test_a_doubtful_class_is_first_tried_without_power_or_disk_faults(disk_ids):
+    recording = replace(RECORDING, related_ids=["f3", "f2", ""], disk_ids=frozenset(disk_ids), final_restart=True)
+    shrunk, trials = shrink(lambda counts, _: counts["b"], recording)
+    assert {(each.script.kinds, each.final_restart) for each in (*trials, shrunk.schedule)} == {(("b",), False)}

@@ -5,9 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import Event, EventType
-from raftstorm.checkers.history import History
 from raftstorm.harness.exploring.real_shrink import recorded_faults, recording
 from raftstorm.harness.exploring.real_shrink.episodes import split_episodes
 from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault
@@ -17,8 +15,6 @@ from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.timeline import TimedCommand
-from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
 NS = 10**9
 
@@ -31,26 +27,6 @@ def fault(at_s=1, until_s=2, note="", **exact):
 def nemesis(time_s, name, value=None, effects=()):
     fields = {"process": "nemesis", "type": EventType.INVOKE, "f": "any", "effects": tuple(effects)}
     return Event(index=0, time=round(time_s * NS), fault=name, value=value, **fields)
-
-
-@pytest.mark.parametrize(
-    ("exact", "hits_leader"),
-    [
-        ({"nodes": ["follower-1", "leader"]}, True),
-        ({"nodes": ["follower-1"]}, False),
-        ({"nodes": "leader"}, False),
-        ({"nodes": ["leader", 1]}, False),
-        ({"groups": [["leader"], ["follower-1", "follower-2"]]}, True),
-        ({"groups": [["follower-1"], ["leader", "follower-2"]]}, False),
-        ({"links": [["leader", "follower-1"], ["follower-2", "leader"]]}, True),
-        ({"links": [["leader", "follower-1"], ["follower-1", "leader"]]}, False),
-        ({"links": [["leader", "follower-1"], ["follower-1", "follower-2"]]}, False),
-        ({"links": [1, 2]}, False),
-        ({}, False),
-    ],
-)
-def test_whether_a_fault_hits_the_leader(exact, hits_leader):
-    assert fault(**exact).hits_leader is hits_leader
 
 
 @pytest.mark.parametrize(("node", "kept"), [("absent", {1, 4}), ("any", {4})])
@@ -69,10 +45,10 @@ def labelled(count, **fields):
 @pytest.mark.parametrize(
     ("fields", "order"),
     [
-        ({"anomaly_times_s": [10.5]}, [1, 0, 2, 3]),
-        ({"anomaly_times_s": [19.9]}, [1, 0, 2, 3]),
-        ({"anomaly_times_s": [20.5]}, [2, 1, 0, 3]),
-        ({"anomaly_times_s": [20.5], "ids_in_report": ["f9", "f1-2", "f4.2"]}, [0, 3, 2, 1]),
+        ({"failed_s": 10.5}, [1, 0, 2, 3]),
+        ({"failed_s": 19.9}, [1, 0, 2, 3]),
+        ({"failed_s": 20.5}, [2, 1, 0, 3]),
+        ({"failed_s": 20.5, "related_ids": ["f9", "f1-2", "f4.2"]}, [0, 3, 2, 1]),
     ],
 )
 def test_the_cited_episodes_are_suspected_first_and_those_after_the_failure_last(fields, order):
@@ -113,29 +89,15 @@ def test_only_a_dense_schedule_whose_episodes_can_be_repeated_is_shrunk_by_episo
     assert len(recording._played_episodes(script, history, 9 * NS)) == count
 
 
-def test_a_blamed_action_stands_for_its_trigger():
-    actions = [nemesis(1, f"{trigger}-1", {TRIGGERED_BY: trigger}) for trigger in ("f1", "f3")]
-    events = [*actions, nemesis(2, "f2", {}), nemesis(2, "f2")]
-    claims = [Claim(text="", fault="f1-1"), Claim(text="", fault="f2"), Claim(text="no fault")]
-    assert recording._ids_in_cause(claims, SimpleNamespace(nemesis=events)) == {"f1-1", "f1", "f2"}
+def test_a_related_action_stands_for_its_trigger():
+    faults = [fault(number, number + 1, f"f{number} exact") for number in (1, 2, 3)]
+    assert Recording(faults=faults, length_s=9, related_ids=["f1-1"]).suspects() == [0, 2, 1]
 
 
 def test_the_roles_under_the_last_leader_hold_while_there_is_none():
     polls = [{"time": time, "node": "n1", "role": role} for time, role in ((5, "leader"), (8, "follower"))]
     roles = recorded_faults._last_known(lambda time: {"n1": "leader"} if 5 <= time < 8 else {}, polls)
     assert [roles(time) for time in (1, 6, 9)] == [{}, {"n1": "leader"}, {"n1": "leader"}]
-
-
-def test_an_anomaly_dates_from_the_completion_of_its_operations_or_from_a_servers_failure():
-    events = [(0, 10, EventType.INVOKE), (0, 20, EventType.OK), (1, 30, EventType.INVOKE)]
-    history = History(
-        [
-            Event(index=index, time=time, process=process, type=type, f="read", value=None)
-            for index, (process, time, type) in enumerate(events)
-        ]
-    )
-    anomalies = [StoredAnomaly(operations=[0, 2, 7]), StoredAnomaly(details={"time": 99})]
-    assert [*recording._times_of(anomalies, history)] == [20, 30, 99]
 
 
 @pytest.mark.parametrize(

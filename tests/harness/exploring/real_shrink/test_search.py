@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import tomllib
 from collections import Counter
 from dataclasses import replace
 from itertools import groupby
@@ -24,7 +25,7 @@ from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.search import INTERRUPTED, OUT_OF_TIME, Rate, RealShrinker
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without, settings_of
 from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
-from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, _option_lines
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.plugins.client import Invocation
@@ -47,7 +48,7 @@ RUN = Recording(
     faults=[recorded(kind, 2 + 4.5 * number, 5 + 4.5 * number) for number, kind in enumerate("abcdefghijkl")],
     length_s=60,
     final_restart=True,
-    anomaly_times_s=[35, 35.5],
+    failed_s=35.5,
 )
 
 
@@ -59,7 +60,8 @@ def longest_s(schedule):
     return max((round(fault.until_s - fault.at_s, 2) for fault in schedule.script.faults), default=0)
 
 
-LOST, CRASH, BOTH = runs("lost/cut", "crash/cut", "lost/cut crash/cut")
+LOST = outcome(0, [finding("lost", "cut")])
+CRASH, BOTH = runs("crash/cut", "lost/cut crash/cut")
 TARGET, VALID, STOPPED = Target([finding("lost").failure]), Outcome(seed=1, verdict=Verdict.VALID), object()
 
 
@@ -231,9 +233,9 @@ def test_a_failure_that_never_recurs_has_no_result():
     ("changes", "first"),
     [
         ({}, ("h",)),
-        ({"anomaly_times_s": [10.2]}, ("b",)),
-        ({"anomaly_times_s": [10.9]}, ("c",)),
-        ({"ids_in_cause": frozenset("d")}, ("d",)),
+        ({"failed_s": 10.2}, ("b",)),
+        ({"failed_s": 11.1}, ("c",)),
+        ({"related_ids": ["d"]}, ("d",)),
         ({"faults": [recorded("a", 30, 40), recorded("b", 33, 34.5, "leader")]}, ("b",)),
         ({"faults": []}, ()),
     ],
@@ -277,7 +279,7 @@ def test_a_trigger_keeps_the_outage_that_it_waits_for_and_is_aimed_at_the_blamed
     step = {"on": "disk sync", "node": "absent", "do": "power", "for": 0.05}
     written = ScriptedFault(35, 39, "trigger", exact={"steps": [step]}, note="f9")
     trigger = RecordedFault(written, written, written, pinned_steps=[step | {"points": ["sync db"]}])
-    recording = replace(RUN, faults=[*RUN.faults, trigger], ids_in_cause=frozenset({"f9"}))
+    recording = replace(RUN, faults=[*RUN.faults, trigger], related_ids=["f9"])
     cluster = Cluster(lambda schedule: any("points" in str(each.exact) for each in schedule.script.faults), recording)
     shrunk = cluster.shrinker.shrink()
     assert [fault.kind for fault in shrunk.schedule.script.faults] == ["h", "trigger"]
@@ -415,3 +417,8 @@ def test_any_failed_restart_reproduces_another_and_only_a_deleted_value_a_delete
     dead, stale = finding("dead", "power"), finding("stale", "cut")
     assert Target([dead.failure]).reproductions(outcome(0, [msgspec.structs.replace(dead, site="bad checksum")]))
     assert not Target([msgspec.structs.replace(stale, kind=DELETED_VALUE).failure]).reproductions(outcome(0, [stale]))
+
+
+def test_a_reproducer_keeps_the_options_for_which_a_system_has_its_own_defaults():
+    kept = tomllib.loads("".join(_option_lines(Experiment())))
+    assert kept == {"workload": [*Experiment().workload], "nodes": Experiment().nodes}

@@ -1,0 +1,179 @@
+"""Chooses the faults that may have caused an anomaly. Causes, classes, avoidance and shrinking all use this result.
+
+An anomaly has an *interval*, from the last evidence that all was well to the first that it was not. Its *candidates*
+are the faults in or just before that interval. Their ranking says what to read and to try first, and blames none.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Final, NamedTuple
+
+from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, STALLED
+from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.results.analysis.cause.crash_timeline import Crash, crash_time, served_times
+from raftstorm.results.analysis.cause.direct_violations import NODE_FAILED
+from raftstorm.results.analysis.cause.disruptions import NEAR_NS, interrupts, servers_of, victims
+from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.log_messages import REPLACED_DATA, last_line
+from raftstorm.results.analysis.cause.missed_writes import (
+    DUPLICATES,
+    Miss,
+    attempts_at,
+    disappearance,
+    find_miss,
+    is_listing,
+    missed_delete,
+    repeated_requests,
+    shows,
+)
+from raftstorm.results.analysis.cause.suspects import last_served_ns, possible_servers
+from raftstorm.results.analysis.failure_signature import FAILED_WRITES
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.untrusted_values import mapping, whole
+
+JUST_BEFORE_NS: Final = 1_000_000_000
+"""A node may take this long after a fault to rejoin the others."""
+RECOVERY_NS: Final = 5_000_000_000
+"""A correct system may fail requests for this long after a fault, so that is no evidence against it."""
+
+
+class Related(NamedTuple):
+    """An anomaly's interval, and its candidates in the order of their rank."""
+
+    begin_ns: int
+    end_ns: int
+    nodes: Sequence[str]
+    """The nodes that went wrong, as far as that is known."""
+    faults: Sequence[Fault]
+
+
+def in_interval(
+    begin_ns: int, end_ns: int, nodes: Sequence[str], evidence: Evidence, *, latest_first: bool = False
+) -> Related:
+    """Ranks the faults of an interval. Equal ones are ordered by their distance from its beginning, or from its end."""
+    focus_ns = end_ns if latest_first else begin_ns
+
+    def rank(fault: Fault) -> tuple[bool, bool, bool, bool, int]:
+        spares_nodes = {*nodes}.isdisjoint(victims(fault))
+        distance_ns = max(0, fault.from_ns - focus_ns, focus_ns - fault.until_ns)
+        return not fault.effective, not interrupts(fault), spares_nodes, fault.until_ns < begin_ns, distance_ns
+
+    active = evidence.during(begin_ns - JUST_BEFORE_NS, end_ns)
+    # A trigger has no effect of its own. The faults that its steps inject are recorded separately.
+    faults = [fault for fault in active if fault.effects or not fault.details.get("steps")]
+    return Related(begin_ns, end_ns, nodes, sorted(faults[::-1] if latest_first else faults, key=rank))
+
+
+def or_earlier(related: Related, evidence: Evidence) -> Related:
+    """If an interval has no fault, the harm may have lain hidden, and any earlier fault is a candidate."""
+    earlier = related.faults or in_interval(0, related.end_ns, related.nodes, evidence, latest_first=True).faults
+    return related._replace(faults=earlier)
+
+
+def related_faults(anomaly: StoredAnomaly, evidence: Evidence, *, at_failover: bool = False) -> Related:
+    """`at_failover` says that the anomaly's write went to a leader that was being deposed."""
+    node = anomaly.details.get("node") or _odd_member(anomaly)
+    nodes = [node] if isinstance(node, str) else []
+    operations = evidence.operations_at(anomaly.operations)
+    time_ns = crash_time(anomaly, evidence)
+    if anomaly.kind in (STALLED, NO_RECOVERY, STUCK_NODE):
+        return or_earlier(_before_outage(anomaly, nodes, evidence), evidence)
+    if anomaly.kind == NODE_FAILED and time_ns is not None:
+        return before_crash(Crash(anomaly, time_ns, evidence), evidence)
+    if operations:
+        return before_wrong_result(anomaly.kind, operations, evidence.about(operations), at_failover=at_failover)
+    return in_interval(0, time_ns or evidence.end_ns, nodes, evidence, latest_first=True)
+
+
+def _odd_member(anomaly: StoredAnomaly) -> str | None:
+    """If the members' final states differ, returns the only one whose state no other shares."""
+    states = mapping(anomaly.details.get("held"))
+    odd = [node for node, state in states.items() if [*states.values()].count(state) == 1]
+    return odd[0] if len(odd) == 1 else None
+
+
+def _before_outage(anomaly: StoredAnomaly, nodes: Sequence[str], evidence: Evidence) -> Related:
+    """The interval lasts from the last success until the system has had time to recover, and has not."""
+    time_ns = whole(anomaly.details.get("time")) or 0
+    if anomaly.kind == STALLED:  # the time is that of the last advance, and the operations are waiting
+        waiting_ns = [request.done_ns for request in evidence.operations_at(anomaly.operations)[:1]]
+        begin_ns, end_ns = time_ns, max([time_ns, *waiting_ns]) + IN_PROGRESS_NS
+    else:
+        end_ns = whole(anomaly.details.get("first_failed")) or time_ns or evidence.end_ns
+        served_ns = [time for time in served_times(nodes or evidence.nodes, evidence) if time <= end_ns]
+        begin_ns = whole(anomaly.details.get("last_served", max(served_ns, default=0))) or 0
+    until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
+    for fault in evidence.during(begin_ns, until_ns):
+        if fault.from_ns <= end_ns:
+            end_ns = max(end_ns, min(fault.until_ns + RECOVERY_NS, until_ns))
+    return in_interval(begin_ns, end_ns, nodes, evidence)
+
+
+def before_crash(crash: Crash, evidence: Evidence) -> Related:
+    """The interval lasts from the server's last response to its first failure, unless its files are at fault."""
+    begin_ns = crash.responded_ns or 0
+    stops = [fault for fault in evidence.during(0, crash.failed_ns) if crash.was_stopped_by(fault)]
+    if crash.cannot_restart and stops:  # it may have responded before it opened a bad file
+        begin_ns = min(begin_ns, stops[-1].until_ns)
+    related = in_interval(begin_ns, crash.failed_ns, [crash.node], evidence, latest_first=True)
+    on_files = evidence.during(begin_ns, crash.failed_ns, reversed(stops)) if crash.failed_to_start else []
+    if crash.damage:
+        on_files = [crash.damage.fault]
+    if not on_files:
+        return or_earlier(related, evidence)
+    # A response shows nothing about the files, so a restart may only reveal the harm of an earlier disk error.
+    return related._replace(faults=on_files + [fault for fault in crash.disk_errors if fault not in on_files])
+
+
+def before_wrong_result(
+    kind: str, operations: Sequence[Operation], evidence: Evidence, *, at_failover: bool = False
+) -> Related:
+    wrong = max(operations, key=lambda operation: operation.done_ns)
+    shown = (op for op in evidence.on_key(wrong.key) if op.invoked < wrong.returned and shows(wrong, op))
+    if refused := [op for op in (shown if kind in FAILED_WRITES else operations) if op.outcome is EventType.FAIL]:
+        return in_interval(*refused[-1].span_ns, servers_of(refused[-1], evidence), evidence)
+    if kind in DUPLICATES and (attempts := repeated_requests(operations, evidence)):
+        first = attempts[0]
+        twice = (op for op in evidence.on_key(first.key) if is_listing(op) and op.value.count(first.invoke.value) > 1)
+        return in_interval(first.invoke.time, next(twice, wrong).done_ns, [], evidence)
+    if miss := missed_delete(operations, evidence) or find_miss(kind, operations, evidence):
+        around_write = miss.write.invoke.time, min(miss.written + NEAR_NS, wrong.done_ns)
+        if at_failover and evidence.during(*around_write):  # the read that shows the loss may come much later
+            return in_interval(*around_write, servers_of(miss.write, evidence), evidence)
+        return before_miss(miss, evidence)
+    # A single operation is wrong in the light of its key's whole history.
+    first = operations[0] if len(operations) > 1 else evidence.on_key(wrong.key)[0]
+    servers = possible_servers(wrong, evidence)
+    begin_ns = min([first.invoke.time, *(last_served_ns(node, wrong, evidence) for node in servers[-1:])])
+    return in_interval(begin_ns, wrong.done_ns, servers, evidence, latest_first=True)
+
+
+def before_miss(miss: Miss, evidence: Evidence) -> Related:
+    """The interval lasts from the last read that returned the write to the first that should have, and did not."""
+    last_seen, first_missed = disappearance(miss, evidence)
+    servers = possible_servers(first_missed, evidence)
+    begin_ns = last_seen.invoke.time
+    if miss.is_lost and not miss.sightings:
+        begin_ns = min(attempts_at(miss.write, evidence)[0].invoke.time, _last_kept_ns(miss.write, evidence))
+    elif last_line(servers, REPLACED_DATA, miss.written, begin_ns, evidence):
+        begin_ns = miss.write.invoke.time  # this server may have lost the write while another still returned it
+    if evidence.is_forwarded(miss.write) and not miss.sightings:
+        servers = []  # any service may have dropped the request
+    elif miss.is_lost:
+        servers = [*servers_of(miss.write, evidence), *servers]
+    return in_interval(begin_ns, first_missed.done_ns, servers, evidence)
+
+
+def _last_kept_ns(lost: Operation, evidence: Evidence) -> int:
+    """Returns when the last earlier write through the same node was sent that a read has shown.
+
+    After one fault, a server may drop all later writes."""
+    earlier = [op for op in evidence.operations if (op.f, op.node) == (lost.f, lost.node) and op.invoked < lost.invoked]
+    earlier.sort(key=lambda op: (op.key == lost.key, op.invoked), reverse=True)
+    kept = (op for op in earlier if canonical(op.invoke.value) in evidence.listed_elements.get(op.key, ()))
+    return next(kept, lost).invoke.time

@@ -1,0 +1,82 @@
+"""The Markdown that a maintainer gets."""
+
+import re
+
+import msgspec
+import pytest
+from markdown_it import MarkdownIt
+
+from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
+from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.analysis.failure_signature import failure_groups
+from raftstorm.results.nightly.bug_report import stored_bug_report, write_bug_report
+from raftstorm.results.storage import masking
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.copy_box import copy_box
+from tests.results.cause.short_runs import anomaly, hit, op, run, with_result
+from tests.results.cause.story import MS
+
+POWER = with_result(hit("power", 4000, 5000, "n1"), evidence={"n1": {"files": [{"path": "wal", "lost_bytes": 9}]}})
+EVENTS = [op(1000, "write", 3), op(2000, "write", None), POWER, op(6000, "read", 3), hit("pause", 9000, 9500, "n2")]
+
+
+@pytest.fixture
+def report(tmp_path):
+    def write(kind="stale-read", param="sync=true", **details):
+        evidence = run(
+            *EVENTS,
+            options={"param": [param], "system": "system.py", "compose": "compose.yml", "rate": 30.0},
+            images={"n1": {"name": "store:1.2", "id": "sha256:abc"}},
+            shrunk="power off n1, once: fails in 4 of 5 runs",
+        )
+        found = anomaly(kind, () if details else evidence.operations, **details)
+        verdict = msgspec.to_builtins({"verdict": "invalid", "anomalies": [found]})
+        verdict = with_circumstances(with_causes(verdict, evidence), evidence)
+        events = [*evidence.nemesis, *(each for op in evidence.operations for each in (op.invoke, op.completion))]
+        folder = RunFolder(tmp_path)
+        folder.history_path.write_bytes(msgspec.json.Encoder().encode_lines(sorted(events, key=lambda e: e.index)))
+        folder.save_run(evidence.run)
+        folder.save_verdict(verdict)
+        (tmp_path / "reproducer.toml").write_text(f'param = ["{param}"]')
+        write_bug_report(folder, failure_groups({}, verdict)[0].primary)
+        return stored_bug_report(tmp_path)
+
+    return write
+
+
+def test_a_report_says_what_is_broken_and_how_to_provoke_it(report):
+    title, *parts = re.split(r"^## (.*)\n", report(), flags=re.M)
+    sections = dict(zip(parts[::2], parts[1::2], strict=True))
+    assert "Deleted value returned after a power failure" in title
+    for section, phrases in {
+        "Setup": ["store:1.2", "sync=true"],
+        "Steps": ["2. Keep sending requests (delete, read, write)", "3. At 4.0 s, cut the power of n1", "fsync"],
+        "Expected behaviour": ["is not undone"],
+        "Observed behaviour": ["acknowledged write 3", "acknowledged delete", "lost in wal", "returned 3"],
+        "Reproducing it": ["fails in 4 of 5 runs", "compose.yml", "system.py", "raftstorm run reproducer.toml"],
+    }.items():
+        assert [phrase for phrase in phrases if phrase not in sections[section]] == []
+    assert "freeze" not in sections["Steps"], "that fault came after the failure"
+
+
+def test_log_text_stays_text(report):
+    markup = "<img src=x> ![a](http://example.invalid) **b**"
+    text = report("node-failed", markup, node="n1", time=7000 * MS, site="x", error=markup, log=["```", markup])
+    html = MarkdownIt().render(text)
+    assert "```\n&lt;img src=x&gt;" in html
+    assert not re.search("<img|<a |<strong", html + copy_box("Report", text))
+
+
+def test_secrets_stay_masked(report, monkeypatch):
+    secrets = masking.Secrets()
+    secrets.add("DB_PASSWORD", "s3cret_and*long")
+    monkeypatch.setattr(masking, "known_secrets", lambda: secrets)
+    text = report(param="password=s3cret_and*long")
+    assert "masked DB" in text
+    assert "s3cret" not in text
+
+
+def test_a_link_in_place_of_a_report_is_not_followed(tmp_path):
+    (tmp_path / "private").write_text("private")
+    (tmp_path / "bug-report.md").symlink_to(tmp_path / "private")
+    assert stored_bug_report(tmp_path) == ""
