@@ -33,9 +33,11 @@ from raftstorm.results.analysis.failure_signature import (
     FailureGroup,
     ObservedFailure,
     examples_of,
+    failure_groups,
     failure_title,
 )
 from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, repeat_command
+from raftstorm.results.nightly.bug_report import explained_alone, read_evidence
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, write_atomically
@@ -44,7 +46,6 @@ from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.headings import Heading, by_heading
 
 FILE: Final = "bugs.json"
-MAX_EXAMINED_RUNS: Final = 5
 MAX_RECIPE_CHARACTERS: Final = 600
 
 
@@ -282,12 +283,11 @@ def _create_entry(
     others = {other_number: other for other_number, other in bugs.items() if other_number != number}
     # Runs with the symptom that names the bug are the best examples, so they come first.
     occurrences = sorted(bug.occurrences, key=lambda each: each.failure.has_name_of(bug.failure), reverse=True)
-    run_names = [store.run_name(occurrence.outcome) for occurrence in occurrences]
-    kept = [name for name in dict.fromkeys(run_names) if store.kept_run(name)]
+    run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
+    found_in = next((name for name in run_names if store.kept_run(name)), "")
     reduced_run = bug.reductions[0].run if bug.reductions else ""
-    example_run, main_evidence = _example(bug, [reduced_run, *kept[:MAX_EXAMINED_RUNS]], store)
-    found_in = example_run if example_run in kept else next(iter(kept), "")
-    main_evidence = replace(main_evidence, failure=replace(bug.failure, system=""))
+    example = _example(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
+    main_evidence = replace(example, failure=replace(bug.failure, system=""))
     symptom_ids = [symptom.id for occurrence in occurrences for symptom in occurrence.group.symptoms]
     patterns = _patterns(bug)
     return BugEntry(
@@ -307,15 +307,19 @@ def _create_entry(
     )
 
 
-def _example(bug: Bug, runs: Sequence[str], store: SearchStore) -> tuple[str, ObservedFailure]:
-    """Returns a run and its anomaly with the bug's symptom and class, if possible one that has a cause."""
-    examples = []
-    for name in filter(store.kept_run, runs):
+def _example(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
+    """Returns an anomaly with the bug's symptom and class, and its cause. The journal has only a text."""
+    for folder in map(RunFolder, filter(None, runs)):
         with suppress(StoreError):
-            verdict = decode_verdict(RunFolder(store.folder / name).verdict())
-            examples += [(name, observed) for observed in examples_of(bug.failure, verdict).values()]
-    examples += [("", each.group.evidence[0]) for each in bug.occurrences if each.failure.has_name_of(bug.failure)]
-    return min(examples, key=lambda example: not example[1].cause, default=("", ObservedFailure(bug.failure, text="")))
+            verdict = decode_verdict(folder.verdict())
+            position, example = next(iter(examples_of(bug.failure, verdict).items()), (0, None))
+            if example and bug.failure.trigger and not example.cause and folder.history_path.exists():
+                alone = explained_alone(verdict, position, read_evidence(folder))
+                return failure_groups({}, alone)[0].evidence[0]
+            if example:
+                return example
+    in_journal = (each.group.evidence[0] for each in bug.occurrences if each.failure.has_name_of(bug.failure))
+    return next(in_journal, ObservedFailure(bug.failure, text=""))
 
 
 def _one_for_each_symptom(main: ObservedFailure, occurrences: Sequence[Occurrence]) -> tuple[ObservedFailure, ...]:

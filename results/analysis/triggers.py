@@ -48,7 +48,7 @@ _LEAST_SPECIFIC: Final = (NETWORK_OR_PROCESS, FAULT)
 _GENERAL_TERMS: Final = frozenset({*_MOST_SPECIFIC, *_LEAST_SPECIFIC})
 _ONLY_POWER: Final = frozenset({"power", FINAL_RESTART})
 """In a run with power faults, the final restart is a power failure too."""
-RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3}
+RARITY: Final = {NO_FAULT: 0, NETWORK_OR_PROCESS: 1, POWER_FAILURE: 2, DISK_FAULT: 3, UNKNOWN: 4}
 """Orders the classes from the most common in production to the rarest."""
 
 

@@ -11,6 +11,8 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.plural import plural
@@ -19,12 +21,13 @@ from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration, format_time, is_delete
+from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, portable_path
 from raftstorm.results.storage.sanitize import encodable, for_terminal
 from raftstorm.results.storage.store import RunFolder, write_atomically
-from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, whole
 from raftstorm.results.views.headline import Headline, headline
 
@@ -68,8 +71,9 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
     position = next(iter(examples_of(failure, verdict)), None)
     if position is None:
         return []
-    anomaly, found = verdict.anomalies[position], headline(verdict, position, verdict.causes)
-    evidence = Evidence.of(folder.history(), run=folder.run(), statuses=folder.statuses(), logs=folder.logs())
+    evidence = read_evidence(folder)
+    verdict = explained_alone(verdict, position, evidence)
+    anomaly, found = verdict.anomalies[0], headline(verdict, 0, verdict.causes)
     system = mapping(evidence.run.get("system")).get("name") or evidence.options.get("system")
     circumstance = triggers.narrowest(triggers.circumstances_of(anomaly))
     return [
@@ -82,6 +86,17 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
         *_section("Logs", _logs(found, anomaly, evidence.logs)),
         *_section("Reproducing it", _reproduction(folder, evidence)),
     ]
+
+
+def read_evidence(folder: RunFolder) -> Evidence:
+    return Evidence.of(folder.history(), run=folder.run(), statuses=folder.statuses(), logs=folder.logs())
+
+
+def explained_alone(verdict: StoredVerdict, position: int, evidence: Evidence) -> StoredVerdict:
+    """Returns a verdict with just one anomaly and its cause. A stored cause is worded only for its first anomaly."""
+    alone = StoredVerdict(verdict.verdict, anomalies=[verdict.anomalies[position]], checkers=verdict.checkers)
+    causes = [cause for cause in verdict.causes if cause.anomalies[:1] == (position,)] or find_causes(alone, evidence)
+    return replace(alone, cause=replace(causes[0], anomalies=(0,))) if causes else alone
 
 
 def _setup(evidence: Evidence) -> Iterator[str]:
