@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.quorum import reaches_majority
+from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
 
@@ -37,6 +38,9 @@ def find_isolation(
             links = cut_links(faults, time)
             one_way = any((f"{node}->{other}" in links) != (f"{other}->{node}" in links) for other in members)
             majority = f"the {role} majority" if len(by_role) > 1 else isolation.majority
+            if len(members) < 3:  # so few have no majority that survives a failure
+                unreachable = [other for other in members if {f"{node}->{other}", f"{other}->{node}"} & links]
+                majority = join_and(unreachable)
             return isolation._replace(majority=f"{majority} in one direction" if one_way else majority)
     return None
 

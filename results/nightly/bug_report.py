@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.history import HistoryError
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
@@ -25,6 +26,7 @@ from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, portable_path
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.sanitize import encodable, for_terminal
 from raftstorm.results.storage.store import RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
@@ -89,7 +91,10 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
 
 
 def read_evidence(folder: RunFolder) -> Evidence:
-    return Evidence.of(folder.history(), run=folder.run(), statuses=folder.statuses(), logs=folder.logs())
+    try:
+        return Evidence.of(folder.history(), run=folder.run(), statuses=folder.statuses(), logs=folder.logs())
+    except HistoryError as error:
+        raise StoreError(f"{folder.history_path} is damaged: {error}") from error
 
 
 def explained_alone(verdict: StoredVerdict, position: int, evidence: Evidence) -> StoredVerdict:

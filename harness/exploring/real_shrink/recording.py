@@ -43,7 +43,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
+from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circumstances
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
 from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY
 from raftstorm.results.storage.store import RunFolder
@@ -54,7 +54,6 @@ MIN_EPISODES: Final = 4
 """A schedule whose episodes have no names is shrunk by episodes only if it has this many."""
 MIN_STEP_S: Final = 0.5
 """The least time from one injection or healing to the next. It corrects an episode that a crash has cut short."""
-ON_DISK: Final = frozenset({Effect.LOSES_UNSYNCED_DATA, Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES})
 
 
 class _EpisodeFault(NamedTuple):

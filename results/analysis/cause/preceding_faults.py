@@ -14,6 +14,7 @@ from raftstorm.results.analysis.cause.related_faults import Related, or_earlier,
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 
+ON_DISK: Final = frozenset({Effect.LOSES_UNSYNCED_DATA, Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES})
 _LOSSES: Final = ("lost", "lost-write", "lost-element")
 _TERMS: Final = {
     **dict.fromkeys(CRASHES - {Effect.IMPAIRS_DISK}, triggers.RESTART),
@@ -52,6 +53,9 @@ def _fault_details(anomaly: StoredAnomaly, circumstance: str, evidence: Evidence
     terms = {triggers.FAULT, *(fault.kind for fault in faults), *by_effect, triggers.harshest_class(by_effect)}
     if _followed_failover(related._replace(faults=faults), circumstance, written_ns, evidence):
         terms.add(triggers.FAILOVER)
+    is_mixed = len({fault.effects.isdisjoint(ON_DISK) for fault in faults}) > 1
+    if is_mixed and triggers.class_of(terms) != triggers.UNKNOWN:
+        terms.add(triggers.UNKNOWN)  # the kinds alone do not show the mix, since "restart" is a general term too
     if missed_delete(operations, evidence):
         details[triggers.MISSED_DELETE] = True
     return details | {triggers.AFTER: sorted(terms), triggers.SUSPECT: ids[0]}

@@ -5,6 +5,7 @@ import pytest
 from msgspec import structs
 
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
+from raftstorm.results.analysis.triggers import UNKNOWN, class_of
 from raftstorm.results.storage.claims import Claim, cause
 from tests.results.cause.short_runs import (
     anomaly,
@@ -119,3 +120,8 @@ def test_a_read_missed_a_delete_if_no_later_write_may_decide_its_value(updates, 
     read = next(each for each in evidence.operations if each.f == "read")
     verdict = msgspec.to_builtins({"anomalies": [anomaly("wrong", [read, evidence.operations[-1]])]})
     assert ("missed_delete" in with_circumstances(verdict, evidence)["anomalies"][0]["details"]) is is_missed
+
+
+def test_a_rolling_restart_and_a_power_failure_leave_the_class_unknown():
+    evidence = run(*STALE, hit("restart", 6000, 6500, "n1"), hit("power", 7000, 7500, "n2"))
+    assert class_of(details_of("stale-read", evidence)["after"]) == UNKNOWN
