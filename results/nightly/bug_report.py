@@ -8,12 +8,14 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import dropwhile
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import HistoryError
@@ -78,13 +80,15 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
     anomaly, found = verdict.anomalies[0], headline(verdict, 0, verdict.causes)
     system = mapping(evidence.run.get("system")).get("name") or evidence.options.get("system")
     circumstance = triggers.narrowest(triggers.circumstances_of(anomaly))
+    # Any other cause only repeats the events.
+    has_explanation = bool(found.cause) and (verdict.causes[0].is_known or harm_of(failure) is Harm.UNAVAILABILITY)
     return [
         "# " + escape(f"{system}: {found.title} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
         *_section("Setup", [_bullets(_setup(evidence))]),
         *_section("Steps", _steps(anomaly, evidence)),
         *_section("Expected behaviour", [_EXPECTED[harm_of(failure)], *_guarantee(anomaly, evidence)]),
-        *_section("Observed behaviour", _observed(found, anomaly)),
+        *_section("Observed behaviour", _observed(found, anomaly, has_explanation)),
         *_section("Logs", _logs(found, anomaly, evidence.logs)),
         *_section("Reproducing it", _reproduction(folder, evidence)),
     ]
@@ -107,7 +111,7 @@ def explained_alone(verdict: StoredVerdict, position: int, evidence: Evidence) -
 def _setup(evidence: Evidence) -> Iterator[str]:
     services: dict[str, list[str]] = {}
     for service, image in mapping(evidence.run.get("images")).items():
-        name, digest = mapping(image).get("name"), str(mapping(image).get("id"))
+        name, digest = mapping(image).get("name") or "built by Compose", str(mapping(image).get("id"))
         services.setdefault(f"{name} ({digest[:19]})", []).append(service)
     yield from (f"Image of {join_and(names)}: {image}" for image, names in services.items())
     tested, options = mapping(evidence.run.get("tested")), evidence.options
@@ -153,7 +157,8 @@ def _load(evidence: Evidence) -> Iterator[str]:
 def _fault_step(fault: Fault, evidence: Evidence) -> str:
     nodes = victims(fault)
     leaders = [each.node for each in last_leaders(fault.requested_ns, evidence)]
-    lasted = format_duration(fault.release(evidence.end_ns).earliest - fault.onset().latest)
+    requests = [event for event in fault.recorded if event.type is EventType.INVOKE]  # to inject it, and to heal it
+    lasted = format_duration(requests[1].time - fault.onset().latest) if len(requests) > 1 else "a moment"
     who = join_and(nodes) + trigger_event(fault, nodes[0], evidence)
     if Effect.LOSES_UNSYNCED_DATA in fault.effects:
         action = f"cut the power of {who}, and restore it after {lasted}"
@@ -164,7 +169,7 @@ def _fault_step(fault: Fault, evidence: Evidence) -> str:
         action = f"freeze {who}, as with SIGSTOP, for {lasted}"
     else:
         verb = "block network traffic" if Effect.CUTS_LINKS in fault.effects else f"inject a {fault.noun}"
-        action = f"{verb}: {nodes[0]} {fault_event(fault, nodes[0], evidence).text}"
+        action = f"{verb} for {lasted} ({nodes[0]} {fault_event(fault, nodes[0], evidence).text})"
     leader = f"while {leaders[-1]} is the leader, " if leaders else ""
     return f"At {format_time(fault.onset().latest)}, {leader}{action}."
 
@@ -175,12 +180,12 @@ def _guarantee(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     yield escape(f'The check that failed is "{anomaly.checker}".{assumption}')
 
 
-def _observed(found: Headline, anomaly: StoredAnomaly) -> Iterator[str]:
+def _observed(found: Headline, anomaly: StoredAnomaly, has_explanation: bool) -> Iterator[str]:
     yield escape(found.sentence)
     if anomaly.key is not None:
         yield escape(f"A process is one client, and {anomaly.key} is one of the test's keys.")
     yield _bullets(f"At {event.when}, {event.subject} {event.predicate}" for event in found.events)
-    if found.cause and found.cause[0].time is not None:  # otherwise it only says that no more is known
+    if has_explanation:
         yield escape(f"{found.cause_text}.")
     yield from (escape(f"{caveat}.") for caveat in (*found.caveats, *found.limitations))
 
@@ -192,6 +197,8 @@ def _logs(found: Headline, anomaly: StoredAnomaly, logs: Mapping[str, str]) -> I
     for node, line in sorted(cited):
         quoted.setdefault(node, []).extend(logs.get(node, "").split("\n")[line - 1 : line])
     last_lines = [str(line) for line in listing(anomaly.details.get("log"))[-MAX_LOG_LINES:]]
+    error = str(anomaly.details.get("error"))
+    last_lines = [*dropwhile(lambda line: error not in line, last_lines)] or last_lines
     quoted.setdefault(str(anomaly.details.get("node")), []).extend([*last_lines, *found.frames])
     for node, lines in quoted.items():
         if any(lines):

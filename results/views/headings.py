@@ -17,7 +17,7 @@ from raftstorm.results.storage.untrusted_values import plain
 T = TypeVar("T")
 _HARMS: Final = {Harm.WRONG_DATA: "Wrong data", Harm.UNAVAILABILITY: "Outage"}
 _CRASH: Final = "Crash"
-_TRIGGERS: Final = {triggers.NO_FAULT: "without any fault", triggers.UNKNOWN: "after faults of several classes"}
+_TRIGGERS: Final = {triggers.NO_FAULT: "without any fault", triggers.UNKNOWN: "with an unknown trigger"}
 
 
 class HeadingKey(NamedTuple):

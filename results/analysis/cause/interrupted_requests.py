@@ -16,7 +16,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     victims,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
+from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, is_delete, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import describe_response, response_claim
 from raftstorm.results.analysis.cause.missed_writes import (
     DUPLICATES,
@@ -43,7 +43,8 @@ def follow_request(kind: str, operations: Sequence[Operation], evidence: Evidenc
         updates, outcome = repeated_requests(operations, evidence), [Claim(text=", and it took effect more than once")]
     elif miss is not None:
         updates = attempts_at(miss.write, evidence) if is_loss else [miss.write]
-        outcome = [Claim(text=", but no read ever showed it" if is_loss else ", but a later read did not show it")]
+        missed = ", but the value came back" if is_delete(miss.write) else ", but a later read did not show it"
+        outcome = [Claim(text=", but no read ever showed it" if is_loss else missed)]
     else:
         updates, outcome = [op for op in operations if not is_read_only(op.f, op.invoke.value, op.invoke.read)], []
     related = before_wrong_result(kind, operations, evidence)

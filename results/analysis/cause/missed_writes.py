@@ -98,7 +98,12 @@ def missed_delete(operations: Sequence[Operation], evidence: Evidence) -> Miss |
         return update.invoked < reader.invoked and (update.outcome is EventType.OK or may_have_deleted)
 
     updates = [op for op in evidence.on_key(reader.key) if op.f not in READS and may_decide(op)]
-    return Miss(updates[-1], reader) if updates and is_delete(updates[-1]) else None
+    if not updates or not is_delete(delete := updates[-1]):
+        return None
+    # The read may be right if the delete was concurrent with it, or with the write of its value.
+    written = [op for op in updates if op.outcome is EventType.OK and writes(op, reader.value)]
+    overlaps_read = delete.outcome is EventType.OK and delete.returned > reader.invoked
+    return None if overlaps_read or any(op.returned > delete.invoked for op in written) else Miss(delete, reader)
 
 
 def repeated_requests(operations: Sequence[Operation], evidence: Evidence) -> list[Operation]:

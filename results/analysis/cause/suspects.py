@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
+from raftstorm.checkers.counterexample import MAX_DESCRIBED
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import observed_value
 from raftstorm.checkers.formatting.plural import plural
@@ -73,7 +74,7 @@ def find_suspects(
         write_ns = write.invoke.time
         for node in servers_of(write, evidence):
             periods.setdefault(node, (write_ns, min(write.done_ns + REPLICATION_NS, wrong.done_ns)))
-    others = evidence.operations_at(op.invoked for op in needed if op is not wrong and op.node)
+    others = evidence.operations_at(op.invoked for op in needed[-MAX_DESCRIBED:] if op is not wrong and op.node)
     return Suspects(periods, [*map(_operation_event, others), _failure_event(wrong, miss)], write_ns)
 
 

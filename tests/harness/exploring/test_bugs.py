@@ -14,7 +14,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring import bug_entries as stored_list
 from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of, list_lines
 from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, occurrences_in, waiting_for_reduction
-from raftstorm.harness.exploring.search_page import render_search_page
+from raftstorm.harness.exploring.search_page import render_search_page, write_search_page
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search, open_search
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
@@ -26,6 +26,7 @@ from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.journal_entry import JournalEntry, Revision, ShortSchedule
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.text_summary import headings, render_text
+from tests.browser import opened
 from tests.paths import ROOT
 
 CRASH = {"checker": "server-exits", "kind": "node-failed", "rule": "nodes-keep-running"}
@@ -342,6 +343,16 @@ def test_further_symptoms_take_one_line_and_patterns_need_verbose(tmp_path):
         "  4. stuck node, in 1 of 5 runs: stuck",
     ]
     assert sum("--expected" in line for line in list_lines(entries, store, verbose=True)) == 4
+
+
+def test_the_page_copies_a_bug_report(browser, tmp_path):
+    store = stored(tmp_path, runs("lost/cut"), [msgspec.structs.replace(reduced("lost", "cut"), run="reduced/1/trial")])
+    report = "# Lost\n\n</pre><script>fail()</script>"
+    (store.folder / "reduced/1/trial/bug-report.md").write_text(report)
+    with opened(browser, permissions=["clipboard-read"]) as page:
+        page.goto(write_search_page(store).as_uri())
+        page.get_by_role("button", name="Copy").click()
+        assert page.evaluate("navigator.clipboard.readText()") == report
 
 
 EIGHTEEN = ROOT.parent / "shared" / "inputs" / "two-bugs-eighteen-entries"

@@ -160,7 +160,7 @@ def test_one_circumstance_is_one_failure_that_matches_its_old_signatures():
 
 @pytest.mark.parametrize(
     ("node", "others", "majority"),
-    [("n1", ["n2"], "the db majority"), ("n1", ["n3", "n4"], "the lock majority"), ("n1", ["n3"], None)],
+    [("n1", ["n2"], "n2"), ("n1", ["n3", "n4"], "the lock majority"), ("n1", ["n3"], None)],
 )
 def test_quorums_count_per_role(node, others, majority):
     cut = [link for other in others for link in (f"{node}->{other}", f"{other}->{node}")]

@@ -113,6 +113,8 @@ def test_a_failed_write_that_was_read_follows_the_faults_around_it(value, outcom
         ([op(4000, "write", None), op(5000, "write", 8, outcome="info")], True),
         ([op(4000, "write", None), op(5000, "write", 7, outcome="info")], False),
         ([op(9500, "write", None)], False),
+        ([op(8995, "write", None)], False),
+        ([op(3005, "write", None)], False),
     ],
 )
 def test_a_read_missed_a_delete_if_no_later_write_may_decide_its_value(updates, is_missed):

@@ -61,7 +61,9 @@ def test_a_report_says_what_is_broken_and_how_to_provoke_it(report):
 
 def test_log_text_stays_text(report):
     markup = "<img src=x> ![a](http://example.invalid) **b**"
-    text = report("node-failed", markup, node="n1", time=7000 * MS, site="x", error=markup, log=["```", markup])
+    text = report(
+        "node-failed", markup, node="n1", time=7000 * MS, site="x", error=markup, log=[markup, "```", markup + "!"]
+    )
     html = MarkdownIt().render(text)
     assert "```\n&lt;img src=x&gt;" in html
     assert not re.search("<img|<a |<strong", html + copy_box("Report", text))
