@@ -114,9 +114,6 @@ _EARLIER_ERRORS: Final = {
     "has written nothing to its volumes": Done.NOTHING,
 }
 """Releases that recorded no deviations left only these sentences to show what they did to a node."""
-_EARLIER_FIRST_STEPS: Final = {
-    "restart": Done.KILL, "replace": Done.KILL, "upgrade": Done.TERMINATE, "downgrade": Done.TERMINATE
-}  # fmt: skip
 
 
 def with_deviations(nemesis: Sequence[Event]) -> Iterator[Event]:
@@ -145,9 +142,16 @@ def _earlier_deviation(event: Event) -> Deviation | None:
             seen = {node: each for node, each in by_node.items() if node in targets and isinstance(each, dict)}
         case _:
             return None
-    errors = {node: str(each["trouble"]) for node, each in seen.items() if "trouble" in each}
-    done = dict.fromkeys(seen, _EARLIER_FIRST_STEPS.get(event.f, Done.PLANNED))
-    for node, error in errors.items():
-        done[node] = next((each for text, each in _EARLIER_ERRORS.items() if text in error), Done.UNKNOWN)
-    is_known = errors and Done.UNKNOWN not in done.values()
-    return Deviation(event.f, "; ".join(errors.values()), done) if is_known else None
+    errors = [str(each["trouble"]) for each in seen.values() if "trouble" in each]
+    done = {node: _earlier_done(each) for node, each in seen.items()}
+    return Deviation(event.f, "; ".join(errors), done) if errors and Done.UNKNOWN not in done.values() else None
+
+
+def _earlier_done(seen: Mapping[str, Any]) -> Done:
+    """Interprets one node's evidence. An upgrade or a restart storm may have ended after it stopped the server."""
+    if "trouble" in seen:
+        return next((done for text, done in _EARLIER_ERRORS.items() if text in str(seen["trouble"])), Done.UNKNOWN)
+    if "forced" in seen:
+        return Done.TERMINATE
+    is_plain_kill = seen.get("state") == "gone" and seen.keys() <= {"pid", "state", "took_effect_ns"}
+    return Done.KILL if is_plain_kill else Done.PLANNED

@@ -69,6 +69,20 @@ def test_an_earlier_release_is_read_by_its_evidence(error, expected):
     assert [fault.until_ns for fault in injected_faults(history.nemesis)] == [5 * S] * len(expected)
 
 
+@pytest.mark.parametrize(
+    ("kind", "seen", "done"),
+    [
+        ("restart", {"state": "gone"}, "kill"),
+        ("upgrade", {"forced": False}, "terminate"),
+        ("pause", {"state": "T"}, "pause"),
+    ],
+)
+def test_a_partial_fault_of_an_earlier_release(kind, seen, done):
+    evidence = {"begin": {"n1": seen, "n2": {"trouble": "n2: no server process is running"}}}
+    shared = {"process": "nemesis", "f": kind, "fault": "f1", "value": {"action": "begin", "targets": ["n1", "n2"]}}
+    assert replayed(stored([Event(index=0, time=S, type=EventType.FAIL, evidence=evidence, **shared)])) == [(done, N1)]
+
+
 def test_a_child_kill_without_a_child_is_a_notice_and_excuses_nothing():
     site = Site()
     site["n1"].has_child = False
