@@ -138,6 +138,12 @@ class Records:
         lines = path.read_text(errors="replace").split("\n")[:-1] if path.exists() else []
         return [json.loads(line) for line in lines if line]
 
+    def follows_accident(self, exited):
+        """Returns True for an exit that the reported failure of one of the harness's own helpers accounts for."""
+        if accident := self.run.get("accident"):
+            return exited["time"] >= accident["intact_until"]
+        return f"start service {exited['node']}: invalid mount" in self.run.get("trouble", "")  # an earlier release
+
     def phase(self, name):
         return next((each for each in self.run.get("phases", ()) if each["name"] == name), None)
 
