@@ -19,9 +19,16 @@ from typing import Any
 import msgspec
 import pytest
 
+from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.history import History
+from raftstorm.harness.run.checking import stored_run
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.driver.convergence import Convergence
+from raftstorm.harness.run.driver.recorder import MemoryRecorder
+from raftstorm.harness.world.virtual import VirtualWorld
 from tests.released import describe
-from tests.released.conftest import RELEASES, releases_with
+from tests.released.conftest import COMPLETE_RELEASES, RELEASES, releases_with
 
 INTERFACES = {release: json.loads((release / "interface.json").read_text()) for release in RELEASES}
 
@@ -62,7 +69,7 @@ COSTLY = ("run", "shrink", "pinpoint", "nightly", "doctor", "explore")
 def json_cases() -> Iterator[object]:
     for path, interface in INTERFACES.items():
         for command, fields in interface.get("json", {}).items():
-            is_costly, is_latest = command.split()[0] in COSTLY, path == RELEASES[-1]
+            is_costly, is_latest = command.split()[0] in COSTLY, path == COMPLETE_RELEASES[-1]
             of_all = [field for each in INTERFACES.values() for field in each.get("json", {}).get(command, ())]
             expected = of_all if is_costly and is_latest else fields
             marks = [pytest.mark.slow] * (is_costly and not is_latest)
@@ -191,3 +198,18 @@ def test_python_classes_members_and_keywords(stored: Path, released: Any) -> Non
 )
 def test_an_incompatible_change_is_detected(name: str, signature: str) -> None:
     assert incompatibility(name, signature)
+
+
+def test_filter_history_takes_its_keyword_of_0_7_0() -> None:
+    invoke = Event(index=0, time=0, process=0, type=EventType.INVOKE, f="read", value=None)
+    assert not stored_run.filter_history(History([invoke]), kind=lambda operation: operation.f == "write").events
+
+
+def test_convergence_has_its_interface_of_0_7_0() -> None:
+    plan, world = read_plan({"cluster": "sim"}), VirtualWorld()
+    recorder = MemoryRecorder(world.now)
+    convergence = Convergence(plan, "eventual", world, recorder, interpreter=None, mix=None)
+    for node, value in (("n1", 1), ("n2", 2)):
+        assert not convergence.diverged
+        recorder.record(process=0, type=EventType.OK, f="read", key="r0", value=value, node=node, final=True)
+    assert convergence.diverged

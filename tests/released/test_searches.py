@@ -10,6 +10,7 @@ import pytest
 
 from raftstorm.harness.exploring.search_page import render_search_page
 from raftstorm.harness.exploring.search_store import open_search
+from raftstorm.harness.run.config.loading import load_file, read_plan
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.reader import read_result
 from tests.command import command
@@ -98,3 +99,16 @@ def test_a_night_still_lists_the_bugs_of_its_search(stored: Path) -> None:
     ]
     failures = compare_results(read_result(night.parent), [], ()).failures
     assert [(each.failure.id, each.trigger, [*each.patterns]) for each in failures] == released
+
+
+@releases_with("listed-search")
+def test_a_stored_list_of_bugs_is_shown_whole(stored: Path) -> None:
+    page = render_search_page(open_search(Path("listed-search")))
+    for text in ("inject compact, 9 times", "set: lost after compact", "the configuration is nil", "reproducer.toml"):
+        assert text in page
+
+
+@releases_with("listed-search")
+def test_a_reproducer_keeps_its_options_and_schedule(stored: Path) -> None:
+    plan = read_plan(load_file("listed-search/reduced/1/trial-2/reproducer.toml"))
+    assert (plan.experiment.call_timeout, [fault.kind for fault in plan.script.faults]) == (1.2, ["compact"] * 9)

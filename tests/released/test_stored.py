@@ -212,6 +212,14 @@ def test_a_compose_run_opens_without_its_compose_file(stored: Path, capsys: pyte
     assert "etcd3" in (stored / "runs" / "compose" / "report.html").read_text()
 
 
+@releases_with("runs/stalled")
+def test_a_stalled_run_stays_stalled(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    [before] = json.loads((stored / "runs" / "stalled" / "verdict.json").read_text())["anomalies"]
+    assert command("check", "stalled", "--results", "runs", "--json") == 1
+    [after] = last_line(capsys)["anomalies"]
+    assert (after["kind"], after["details"]["waiting"]) == ("stalled", before["details"]["waiting"])
+
+
 def client_events(run: Path) -> list[Any]:
     events = map(json.loads, (run / "history.jsonl").read_bytes().splitlines())
     return [event for event in events if event["process"] != "nemesis"]
