@@ -80,4 +80,8 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     effects: Any = None
     """Nemesis: the names of the effects that the fault declared. `fault_effects.effects_of` interprets them."""
     served_by: str | None = None
-    """On an `ok`: the node to which the client was redirected, if that is known and is not `node`."""
+    """The node or service to which the client sent the request, if that is known and is not `node`."""
+    refused: bool = False
+    """On a `fail`: the system processed the request and rejected it, with an error that is not a standard one."""
+    probe: bool = False
+    """Marks a request that the run sent to find out whether the system works. It is not part of the load."""

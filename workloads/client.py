@@ -17,6 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.events import NOT_LEADER, EventType
+from raftstorm.checkers.operations.operation import REJECTIONS
 from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation, is_read_only
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Unacknowledged
@@ -137,7 +138,8 @@ class SessionClient:
                 self._connect(node, needs_own_name=invocation.node is not None and not kind.read_only)
             response = await self._call(self._sessions[node.name], invocation, min_index or 0)
         except (Definite, Indefinite) as error:
-            return msgspec.structs.replace(self._handle_error(error, node, kind), min_index=min_index)
+            failure = self._handle_error(error, node, kind)
+            return msgspec.structs.replace(failure, min_index=min_index, served_by=self._other_service(node))
         self._search.served(node, kind, self._world.now())
         self._highest_index = max(self._highest_index, response.log_index or 0)
         return self._ok(invocation, response, node, min_index)
@@ -175,7 +177,7 @@ class SessionClient:
             log_index=response.log_index,
             min_index=min_index,
             session=response.session or self._session_names[node.name],
-            served_by=self._redirect_target(node),
+            served_by=self._redirect_target(node) or self._other_service(node),
         )
 
     def _redirect_target(self, node: Node) -> str | None:
@@ -185,10 +187,17 @@ class SessionClient:
         others = (each.seen_by(self._process) for each in self._nodes if each is not node)
         return next((each.name for each in others if (each.host, each.port) == address), None)
 
+    def _other_service(self, node: Node) -> str | None:
+        """Returns the service without clients, such as a pipeline's sink, that the last request went to."""
+        name: str | None = getattr(self._sessions.get(node.name), "resolved_service", None)
+        return None if name is None or any(each.name == name for each in self._nodes) else name
+
     def _handle_error(self, error: Definite | Indefinite, node: Node, kind: _RequestKind) -> Completion:
         """Reports an error to the search for the leader, and returns the operation's completion."""
         if isinstance(error, Refused):
-            return self._failure(node, str(error))
+            completion = self._failure(node, str(error))
+            is_unmarked = str(error) in REJECTIONS or getattr(self._system, "simulated", False)
+            return completion if is_unmarked else msgspec.structs.replace(completion, refused=True)
         if isinstance(error, NotLeader):
             self._search.rejected(node, kind)
             return self._failure(node, f"{NOT_LEADER}: {error}".removesuffix(": "), BACK_OFF_S)

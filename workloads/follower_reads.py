@@ -47,6 +47,7 @@ class FollowerReadsWorkload:
             ops_per_key=options.ops_per_key,
             count_failures=not options.keys_outlive_outages,
             processes=processes,
+            first_key=options.first_key,
         )
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:

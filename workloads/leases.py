@@ -108,7 +108,7 @@ class LeaseWorkload(KeyedWorkload):
         per_key = max(2, -(-processes // options.keys))
         sources = [self.operations(each, per_key) for each in (options, replace(options, renews_leases=False))]
         return gen.independent(
-            partial(key_name, self.prefix),
+            partial(key_name, self.prefix, first=options.first_key),
             lambda key: sources[int(key.removeprefix(self.prefix)) % 2],
             processes_per_key=per_key,
             ops_per_key=options.ops_per_key,

@@ -26,7 +26,8 @@ BUSY_S: Final = 6.0
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    return LockGenerator(after_unknown=None, busy_s=BUSY_S, released_on_crash=True)
+    busy_s = 0 if options.first_key else BUSY_S  # a probe releases its lock at once
+    return LockGenerator(after_unknown=None, busy_s=busy_s, released_on_crash=True)
 
 
 async def call(session: KeptLocks, invocation: Invocation, min_index: int) -> Response:

@@ -64,6 +64,8 @@ class KeyedWorkload(_Checks):
     """The kinds of transaction step that it cannot do without, among those that a system may omit."""
     drains_in_steps: bool = False
     """True if the harness should `dequeue` through every node until the keys are empty, before the final operations."""
+    numbered_update: str | None = None
+    """An update that takes any unused positive integer. Runs then check that old keys can still be updated."""
 
     def __post_init__(self) -> None:
         """Moves the argument `checkers` to `own_checkers`, so that the name refers to the inherited method."""
@@ -77,7 +79,7 @@ class KeyedWorkload(_Checks):
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
         per_key = max(PROCESSES_PER_KEY, math.ceil(processes / options.keys))
         return gen.independent(
-            partial(key_name, self.prefix),
+            partial(key_name, self.prefix, first=options.first_key),
             lambda key: self.operations(options, min(processes, per_key)),
             processes_per_key=per_key,
             ops_per_key=options.ops_per_key,

@@ -10,13 +10,13 @@ from __future__ import annotations
 from collections.abc import Sequence
 from dataclasses import dataclass
 from functools import partial
-from typing import Final
+from typing import ClassVar, Final
 
 from raftstorm.checkers.checker import Checker
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.history import Operation
 from raftstorm.harness.plugins import generator as gen
-from raftstorm.harness.plugins.client import ClientFactory
+from raftstorm.harness.plugins.client import ClientFactory, Invocation
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Registers, System
@@ -25,7 +25,7 @@ from raftstorm.workloads import cold_registers
 from raftstorm.workloads.client import client_factory
 from raftstorm.workloads.guarantees import checkers_for_mode, final_readers, is_strong
 from raftstorm.workloads.objects import mode_of
-from raftstorm.workloads.register_generator import Shares, final_reads, is_key, registers
+from raftstorm.workloads.register_generator import Shares, final_reads, is_key, key_name, registers
 
 PREFIX: Final = "r"
 SHARES: Final = Shares(write=0.35, cas=0.15)
@@ -41,6 +41,7 @@ class RegisterWorkload:
     needs: Sequence[type] = (Registers,)
     prefix: str = PREFIX
     opt_in: bool = False
+    numbered_update: ClassVar[str] = "write"
 
     @property
     def _cold_prefix(self) -> str:
@@ -60,9 +61,13 @@ class RegisterWorkload:
             ops_per_key=options.ops_per_key,
             count_failures=not options.keys_outlive_outages,
             processes=processes,
+            first_key=options.first_key,
         )
         # Under weaker guarantees, the checkers could not tell a deleted register from one that is not yet written.
         deletes = options.deletes and is_strong(mode_of(options))
+        if options.first_key:  # probes cannot wait until a cold register is due to be deleted
+            delete = gen.repeat(Invocation(f="write", key=key_name(self._cold_prefix, options.first_key)))
+            return gen.mix([busy, delete]) if deletes else busy
         if not deletes and not options.max_value_bytes:
             return busy
         cold = cold_registers.ColdRegisters(self._cold_prefix, mode_of(options), deletes, options.max_value_bytes)

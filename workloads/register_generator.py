@@ -99,12 +99,20 @@ def _observed_value(event: Event) -> int | None:
 
 
 def registers(
-    prefix: str, mode: str, shares: Shares, *, keys: int, ops_per_key: int, processes: int, count_failures: bool = True
+    prefix: str,
+    mode: str,
+    shares: Shares,
+    *,
+    keys: int,
+    ops_per_key: int,
+    processes: int,
+    count_failures: bool = True,
+    first_key: int = 0,
 ) -> Generator:
     """Generates operations on `keys` registers at a time, named prefix0, prefix1 and so on."""
     per_key = max(PROCESSES_PER_KEY, math.ceil(processes / keys))
     return gen.independent(
-        partial(key_name, prefix),
+        partial(key_name, prefix, first=first_key),
         lambda key: RegisterGenerator(key, mode, shares),
         processes_per_key=per_key,
         ops_per_key=ops_per_key,
@@ -113,8 +121,8 @@ def registers(
     )
 
 
-def key_name(prefix: str, number: int) -> str:
-    return f"{prefix}{number}"
+def key_name(prefix: str, number: int, first: int = 0) -> str:
+    return f"{prefix}{first + number}"
 
 
 def is_key(prefix: str, key: str | None) -> bool:

@@ -121,4 +121,5 @@ WORKLOAD: Final = KeyedWorkload(
     checkers=create_checkers,
     minimum={"add": MIN_SUCCESSES, "read": MIN_SUCCESSES},
     final_operations=read_by_all,
+    numbered_update="add",
 )

@@ -136,6 +136,7 @@ class TransactionWorkload(KeyedWorkload):
     final_operations: Callable[[WorkloadOptions, Sequence[str]], Source] = read_all
 
     def generator(self, options: WorkloadOptions, processes: int) -> Generator:
-        keys = tuple(map(Key, range(options.keys)))
+        fresh = options.first_key + options.keys
+        keys = tuple(map(Key, range(options.first_key, fresh)))
         abort_share = 0.0 if "at-least" in options.omitted_operations else ABORT_SHARE
-        return TransactionGenerator(self.prefix, self.write, keys, options.keys, abort_share)
+        return TransactionGenerator(self.prefix, self.write, keys, fresh, abort_share)

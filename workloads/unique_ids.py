@@ -17,7 +17,7 @@ from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
 
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
-    return gen.repeat(Invocation(f="generate", key="ids0"))
+    return gen.repeat(Invocation(f="generate", key=f"ids{options.first_key}"))
 
 
 async def call(session: Ids, invocation: Invocation, min_index: int) -> Response:

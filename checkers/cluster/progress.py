@@ -20,6 +20,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Mapping
 from dataclasses import dataclass
+from math import inf
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, Moment, fault_intervals
@@ -154,7 +155,8 @@ class Backlog:
             request.invoke = invoke
             request.is_accepted = True
             request.accepted_ns = time_ns
-            self.newest_accepted_ns = max(self.newest_accepted_ns, invoke.time)
+            if invoke.key in self.reads:
+                self.newest_accepted_ns = max(self.newest_accepted_ns, invoke.time)
 
     def _observe_read(self, invoke: Event, response: Event) -> None:
         if not isinstance(response.value, list | tuple):
@@ -249,8 +251,8 @@ class _Replica:
     advanced: Moment
     polled_ns: int
     role: str
-    leader_applied: int = 0
-    """What the leader had applied when this replica last advanced."""
+    least_lag: float = inf
+    """The least that it has been behind its leader. Some systems count from another number on each node."""
     behind_since_ns: int | None = None
     """When the current series of polls that found it behind the leader began, or None if it is not behind."""
 
@@ -267,6 +269,8 @@ class ReplicaLag:
         self._quiet = QuietPeriods()
         self._replicas: dict[str, _Replica] = {}
         self._has_fixed_members = True
+        self._followers_report = False
+        """Whether any follower has reported an index. In some systems only the leader does."""
 
     def observe(self, event: Event) -> None:
         if event.process != NEMESIS or not self._quiet.is_disturbance(event):
@@ -282,15 +286,19 @@ class ReplicaLag:
         replica.role, replica.polled_ns = role, time_ns
         leader_indexes = self._applied_by_leaders()
 
-        is_comparable = (
-            role not in (LEADER, UNAVAILABLE) and replica.advanced != NO_ADVANCE and len(leader_indexes) == 1
-        )
+        is_follower = role not in (LEADER, UNAVAILABLE)
+        self._followers_report |= is_follower and applied > 0
+        lag = 0
+        if is_follower and self._followers_report and len(leader_indexes) == 1:
+            lag = max(0, leader_indexes[0] - applied)
+            replica.least_lag = min(replica.least_lag, lag)
+        if role == LEADER:
+            replica.least_lag = 0
         if role != UNAVAILABLE and applied != replica.applied:  # it has advanced
             replica.applied = applied
             replica.advanced = since_last_poll
-            replica.leader_applied = max([applied, *leader_indexes])
             replica.behind_since_ns = None
-        elif is_comparable and leader_indexes[0] >= replica.leader_applied + MIN_LAG:  # only its leader has advanced
+        elif replica.advanced != NO_ADVANCE and lag >= replica.least_lag + MIN_LAG:
             if replica.behind_since_ns is None:
                 replica.behind_since_ns = time_ns
             pause = self.pauses().get(node)

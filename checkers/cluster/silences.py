@@ -1,33 +1,49 @@
-"""Tracks which nodes have stopped serving, for the run that waits for them and for the checker that reports them.
+"""Tracks the rule of recovery: whatever worked before the faults works again after them, within the recovery limit.
 
-A node is *silent* from its first failed request until it next responds. It responds if it serves a request, or rejects
-one as a healthy node would: with `not-leader`, or with the error of a standby. A *standby* is a node that failed all
-its requests even before the first fault.
+The run uses `Silences` to decide what to wait for, and the checker uses it again on the stored history.
 
-Failed status polls also start a silence, which any response to a request ends. A successful poll does not outweigh
-failed requests, because a stuck node may well answer polls.
+A `Service` is one thing that can work: any request, a kind of operation, or the reads of one key, each through any node
+or through a particular one; or the updates of one key. A completed request is evidence about all the services that it
+used. A service is *silent* from its first failed request until its next answer, and *overdue* once it has been silent
+for the limit without a fault.
+
+A node also answers by rejecting a request as a healthy node would: with `not-leader`, or with the error of a standby.
+A *standby* for an operation is a node that failed all such requests even before the first fault.
+
+Failed status polls start a node's silence too. A successful poll does not outweigh failed requests, because a stuck
+node may well answer polls. progress.py tracks the rule's other two cases: accepted work, and replication.
 """
 
 from __future__ import annotations
 
-from collections import Counter
-from collections.abc import Collection
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Final
+from functools import lru_cache
+from math import inf
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.progress import NS, QuietPeriods
+from raftstorm.checkers.coverage.unread_writes import Key, read_keys, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, NOT_LEADER, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect
-from raftstorm.checkers.operations.operation import REJECTIONS
+from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_answer, is_read_only, operation
 
-CLUSTER: Final = ""
-"""Takes the place of a node's name for the cluster as a whole."""
 NO_RECOVERY: Final = "no-recovery"
 STUCK_NODE: Final = "stuck-node"
-"""The kinds of anomaly for a silence of the cluster, and of one node, that outlasts the limit."""
-_CLIENT_BUG: Final = "exception"
+"""The kinds of anomaly for an overdue service of the whole system, and of one node."""
+CLIENT_BUG: Final = "exception"
+TIMEOUTS: Final = ("timeout", "no-hello", "abandoned")
+BULK_READS: Final = ("drain", "catch-up")
+"""These may outlast any timeout on a healthy system."""
+REJECTIONS_IN_A_ROW: Final = 5
+"""A single rejection, such as a failed comparison, proves little: even a read-only store can give one."""
+
+Owners = Mapping[str, Callable[[Operation], bool]]
+"""For the name of each workload, whether an operation belongs to it."""
 
 
 class RecoveryTerms(msgspec.Struct, frozen=True):
@@ -40,56 +56,199 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """False if a node may be unable to rejoin after a crash."""
     work_limit_s: float | None = None
     """How long accepted work may pause (progress.py). It is None if the final reads are linearizable."""
+    probed: bool = False
+    """True if the run tried every kind of operation after its faults. Releases before 0.9 only read."""
+
+
+class Kind(NamedTuple):
+    """A kind of operation."""
+
+    workload: str
+    name: str
+    read_only: bool
+
+    @property
+    def shows_data(self) -> bool:
+        return self.read_only or self.name in REMOVALS
+
+
+def kind_of(workload: str, f: str, value: Any, read: str | None) -> Kind:
+    read_only = is_read_only(f, value, read)
+    if f == "txn":
+        return Kind(workload, "read-only transaction" if read_only else "writing transaction", read_only)
+    return Kind(workload, "delete" if f == "write" and value is None else f, read_only)
+
+
+class Service(NamedTuple):
+    """Something that can stop working. None stands for any node, kind or key. A key without a kind means reading it."""
+
+    node: str | None = None
+    kind: Kind | None = None
+    key: str | None = None
+
+
+CLUSTER: Final = Service()
+
+
+@lru_cache(maxsize=4096)
+def _used_services(node: str | None, kind: Kind, key: Key, shown_keys: tuple[Key, ...]) -> Sequence[Service]:
+    services = [CLUSTER, Service(kind=kind), *(Service(key=each) for each in shown_keys if each is not None)]
+    if node is not None:
+        services += [service._replace(node=node) for service in services]
+    if key is not None and not kind.shows_data:
+        services.append(Service(kind=kind, key=key))
+    return services
 
 
 @dataclass
 class Silence:
-    """An unbroken series of failed requests or polls. The times are those at which the first and the last were sent."""
+    """An unbroken series of failed requests or polls. It is timed from `since_ns` to when the last one was sent."""
 
     since_ns: int
     until_ns: int
+    first_failed_ns: int
+    """This precedes `since_ns` if a fault has restarted the timing."""
+    last_served_ns: int = 0
     errors: Counter[str] = field(default_factory=Counter)
-    """The errors of the requests since the last fault. It is empty if only polls failed."""
+    """The errors of the requests since `since_ns`. It is empty if only polls failed."""
 
     @property
     def length_s(self) -> float:
-        return (self.until_ns - self.since_ns) / 1e9
+        return (self.until_ns - self.since_ns) / NS
+
+    @property
+    def error(self) -> str:
+        """The commonest error. That of a follower counts last, since it says least."""
+        return max(self.errors, key=lambda error: (error_code(error) != NOT_LEADER, self.errors[error]), default="")
+
+    def restarted(self, time_ns: int) -> Silence:
+        return Silence(time_ns, time_ns, self.first_failed_ns, self.last_served_ns)
+
+
+def error_code(error: str | None) -> str:
+    return (error or "").partition(":")[0]
 
 
 class Silences:
-    """The current silences of the nodes that clients connect to. It must `observe` every event of a run."""
+    """Follows the services of the `nodes` that clients use. It must `observe` every event of a run.
 
-    def __init__(self, nodes: Collection[str], *, durable: bool = True) -> None:
-        self._nodes = nodes
-        self._durable = durable
+    `roles` has the role of every node, also of those without clients."""
+
+    def __init__(self, nodes: Sequence[str], terms: RecoveryTerms, roles: Mapping[str, str], owners: Owners) -> None:
+        self._nodes, self._terms, self._owners = nodes, terms, owners
+        self._roles = {**dict.fromkeys(nodes, ""), **roles}
+        self.quiet = QuietPeriods()
+        self.was_overdue: dict[Service, Silence] = {}
+        """The first silence of each service that reached the limit and is over, perhaps cured by the next fault."""
+        self.is_sharded = False
         self._nemesis: list[Event] = []
-        self._first_fault_ns: float = float("inf")
-        self._sent_ns: dict[int | str, int] = {}
-        """When each process sent its open request."""
-        self._responded_before_faults: set[str] = set()
-        """The nodes that responded to a request that was sent before the first fault."""
+        self._first_fault_ns = inf
+        self._invocations: dict[int | str, Event] = {}
+        self._workload_of_key: dict[str | None, str] = {}
+        self._kinds: set[Kind] = set()
+        self._worked: dict[Service, None] = {}
+        """The services that worked before the first fault, except for those of keys."""
+        self._errors_before_faults: defaultdict[Service, set[str]] = defaultdict(set)
         self._up_before_faults: set[str] = set()
-        """The nodes whose last poll before the first fault succeeded."""
-        self._errors_before_faults: dict[str, set[str]] = {}
-        self._last_response_ns: dict[str, int] = {}
-        self._failed_requests: dict[str, Silence] = {}
-        self._failed_polls: dict[str, Silence] = {}
+        self._first_written_ns: dict[str | None, int] = {}
+        self._served_ns: dict[Service, int] = {}
+        """When the latest request that each service answered was sent."""
+        self._rejections: Counter[Service] = Counter()
+        self._failed_requests: dict[Service, Silence] = {}
+        self._failed_polls: dict[Service, Silence] = {}
+
+    # What must work, and what does not.
+
+    def is_required(self, service: Service) -> bool:
+        if service.key is not None:
+            return service.key in self._first_written_ns and any(map(self._serves_any_key, self._wholes(service)))
+        if service.node is None or service.kind is None:
+            return service in self._worked
+        # A former primary may reject writes, so only what all nodes of a role served is required of each.
+        peers = [node for node in self._nodes if self._roles[node] == self._roles[service.node]]
+        return all(Service(node, service.kind) in self._worked for node in peers)
+
+    def _wholes(self, of_key: Service) -> list[Service]:
+        """Returns the services that do for any key what this one does for its own."""
+        if of_key.kind is not None:
+            return [Service(of_key.node, of_key.kind)]
+        kinds = [kind for kind in self._kinds if kind.shows_data and kind.workload == self.workload_of(of_key)]
+        return [Service(of_key.node, kind) for kind in kinds]
+
+    def _serves_any_key(self, service: Service) -> bool:
+        """A node that failed some requests even before the faults may hold only some of the keys."""
+        return self.is_required(service) and not self._errors_before_faults[service]
+
+    def workload_of(self, service: Service) -> str | None:
+        if service.kind is not None:
+            return service.kind.workload
+        return None if service.key is None else self._workload_of_key.get(service.key)
+
+    def has_served(self, service: Service, since_ns: int) -> bool:
+        return self._served_ns.get(service, -1) >= since_ns
+
+    def unproven(self, since_ns: int) -> list[Service]:
+        """Returns the services that worked before the faults, but have answered no request sent since this time."""
+        return [each for each in self._worked if not self.has_served(each, since_ns) and self.is_required(each)]
+
+    def current(self) -> dict[Service, Silence]:
+        """Returns the silences of the required services. Call it only between faults."""
+        # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
+        silences = dict(self._failed_polls) if self._up_before_faults.issuperset(self._nodes) else {}
+        for service, silence in self._failed_requests.items():
+            if self.is_required(service):
+                last_failed_poll_ns = silences[service].until_ns if service in silences else 0
+                silences[service] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
+        return silences
+
+    @property
+    def is_any_overdue(self) -> bool:
+        return any(silence.length_s >= self._terms.limit_s for silence in self.current().values())
+
+    def excuse(self, service: Service, time_ns: float = inf) -> str | None:
+        """Returns why a service need not work at this time: a fault has destroyed data that it may depend on."""
+        is_key = service.key is not None and service.node is None
+        damaged = self.damaged_nodes(self._first_written_ns.get(service.key, 0) if is_key else 0, time_ns)
+        if service.node is not None:
+            damaged &= {service.node}
+        elif service.key is None and self._terms.durable and not self.is_sharded:
+            servers = {node for node in self._nodes if Service(node, service.kind) in self._worked}
+            roles = [{node for node in self._roles if self._roles[node] == role} for role in self._roles.values()]
+            if all(2 * len(damaged & nodes) < len(nodes) for nodes in [servers, *roles] if nodes):
+                return None  # the intact nodes are a majority everywhere
+        return f"a fault may have destroyed data on {', '.join(sorted(damaged))}" if damaged else None
+
+    def damaged_nodes(self, from_ns: int, until_ns: float) -> set[str]:
+        """Returns the nodes that may have lost synced data to a fault in this period."""
+        harmful = {Effect.DAMAGES_FILES} if self._terms.durable else {Effect.DAMAGES_FILES, *CRASHES}
+        events = [event for event in self._nemesis if event.time <= until_ns]
+        if not self._terms.durable and any(event.f == FINAL_RESTART for event in events):
+            return set(self._roles)
+        faults = [fault for fault in fault_intervals(events, FaultInterval) if fault.in_force]
+        harmed = [fault for fault in faults if fault.effects & harmful and fault.until_ns >= from_ns]
+        return {node for fault in harmed for node in fault.names("targets")}
+
+    # Gathering the evidence.
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
             self._observe_nemesis(event)
         elif event.type is EventType.INVOKE:
-            self._sent_ns[event.process] = event.time
-        else:
-            self._observe_completion(event, self._sent_ns.pop(event.process, event.time))
+            self._invocations[event.process] = event
+        elif invoke := self._invocations.pop(event.process, None):
+            self._observe_completion(invoke, event)
 
     def observe_poll(self, node: str, time_ns: int, is_up: bool) -> None:
+        if node not in self._nodes:
+            return
+        service = Service(node)
         if is_up:
-            self._failed_polls.pop(node, None)
-        elif time_ns > self._last_response_ns.get(node, -1):
-            silence = self._failed_polls.setdefault(node, Silence(time_ns, time_ns))
+            self._failed_polls.pop(service, None)
+        elif not self.has_served(service, time_ns):
+            first = Silence(time_ns, time_ns, time_ns, self._served_ns.get(service, 0))
+            silence = self._failed_polls.setdefault(service, first)
             silence.until_ns = max(silence.until_ns, time_ns)
-        if time_ns < self._first_fault_ns and node in self._nodes:
+        if time_ns < self._first_fault_ns:
             if is_up:
                 self._up_before_faults.add(node)
             else:
@@ -97,78 +256,98 @@ class Silences:
 
     def restart(self, time_ns: int) -> None:
         """Restarts the timing of all silences, because a fault or a hook has just acted on the nodes."""
+        for service, silence in self._failed_requests.items():
+            self._keep_if_overdue(service, silence)
+        self._rejections.clear()
         for silences in (self._failed_requests, self._failed_polls):
-            silences.update({node: Silence(time_ns, time_ns) for node in silences})
+            silences.update({service: silence.restarted(time_ns) for service, silence in silences.items()})
 
-    def forget(self, node: str) -> None:
-        self._failed_requests.pop(node, None)
-        self._failed_polls.pop(node, None)
+    def kind(self, invoke: Event) -> Kind:
+        workload = None if invoke.key is None else self._workload_of_key.get(invoke.key)
+        if workload is None:
+            workload = next((name for name, owns in self._owners.items() if owns(operation(invoke, None))), "")
+            self._workload_of_key.update(dict.fromkeys([invoke.key, *written_keys(invoke)], workload))
+        return kind_of(workload, invoke.f, invoke.value, invoke.read)
 
-    def current(self) -> dict[str, Silence]:
-        """Returns the silences of the `CLUSTER` and of the nodes that ought to serve. Call it only between faults."""
-        # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
-        polls = self._failed_polls if self._up_before_faults.issuperset(self._nodes) else {}
-        silences = {node: silence for node, silence in polls.items() if node in self._up_before_faults}
-        for node, silence in self._failed_requests.items():
-            if node in self._responded_before_faults:
-                last_failed_poll_ns = silences[node].until_ns if node in silences else 0
-                silences[node] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
-        excused = self.excused() if silences else set()
-        return {node: silence for node, silence in silences.items() if node not in excused}
-
-    def excused(self) -> set[str]:
-        """Returns the nodes that need not serve because they may have lost data, and `CLUSTER` if there are any."""
-        harmful = {Effect.DAMAGES_FILES} if self._durable else {Effect.DAMAGES_FILES, *CRASHES}
-        nodes: set[str] = set()
-        for fault in fault_intervals(self._nemesis, FaultInterval):
-            if fault.in_force and fault.effects & harmful:
-                nodes.update(fault.names("targets"))
-        if not self._durable and any(event.f == FINAL_RESTART for event in self._nemesis):
-            nodes.update(self._nodes)
-        return nodes | {CLUSTER} if nodes else nodes
+    def is_standby_error(self, kind: Kind, code: str) -> bool:
+        standbys = (Service(node, kind) for node in self._nodes if Service(node, kind) not in self._worked)
+        return code == NOT_LEADER or any(code in self._errors_before_faults[standby] for standby in standbys)
 
     def _observe_nemesis(self, event: Event) -> None:
         self._nemesis.append(event)
-        if event.fault is not None or event.f == FINAL_RESTART:
+        if event.f == HEAL or self.quiet.is_disturbance(event):
             self._first_fault_ns = min(self._first_fault_ns, event.time)
+        if self.quiet.is_disturbance(event):
             self.restart(event.time)
+            self.quiet.observe(event)
 
-    def _observe_completion(self, event: Event, sent_ns: int) -> None:
-        code = (event.error or "").partition(":")[0]
-        is_served = event.type is EventType.OK or code in REJECTIONS
-        if code == _CLIENT_BUG or (event.f == "drain" and not is_served):  # a long queue may outlast any timeout
+    def _observe_completion(self, invoke: Event, event: Event) -> None:
+        code, kind = error_code(event.error), self.kind(invoke)
+        if code == CLIENT_BUG or (event.f in BULK_READS and code in TIMEOUTS):
             return
-        self._record(CLUSTER, is_served, event, sent_ns)
-        if event.node is None or event.node not in self._nodes:
+        self._kinds.add(kind)
+        # A request to another service, such as a pipeline's sink, says nothing about the client's own node.
+        target = event.served_by or event.node
+        node = target if target in self._nodes else None
+        shown_keys = (event.key,) if event.f in REMOVALS else tuple(read_keys(invoke))
+        services = _used_services(node, kind, event.key, shown_keys)
+        if not is_answer(event):
+            self._observe_error(services, kind, invoke, event)
             return
-        if event.served_by is not None:
-            # The node redirected the request. That ends its series of failed requests, but only the node that served
-            # the request counts as having responded.
-            self._failed_requests.pop(event.node, None)
-            self._record(event.served_by, True, event, sent_ns)
-            return
-        if not is_served and sent_ns < self._first_fault_ns:
-            self._errors_before_faults.setdefault(event.node, set()).add(code)
-        responds = is_served or code == NOT_LEADER or self._has_become_standby(event.node, code)
-        self._record(event.node, responds, event, sent_ns)
+        if event.type is EventType.OK and not kind.read_only:
+            for key in written_keys(event):
+                self._first_written_ns.setdefault(key, invoke.time)
+        self._record_answer(services, invoke, event)
+        if node not in (None, event.node):  # a redirection is an answer too, but leaves failed polls in force
+            self._end_silences([each._replace(node=event.node) for each in services if each.node], invoke.time)
 
-    def _has_become_standby(self, node: str, code: str) -> bool:
-        """Returns True if a node that used to respond now fails with the same error code as the original standbys."""
-        standbys = self._errors_before_faults.keys() - self._responded_before_faults
-        return node in self._responded_before_faults and any(
-            code in self._errors_before_faults[standby] for standby in standbys
-        )
+    def _observe_error(self, services: Sequence[Service], kind: Kind, invoke: Event, event: Event) -> None:
+        code, is_before_faults = error_code(event.error), event.time < self._first_fault_ns
+        if is_before_faults and event.node is not None:
+            self._errors_before_faults[Service(event.node, kind)].add(code)
+        is_standby = code == NOT_LEADER if is_before_faults else self.is_standby_error(kind, code)
+        for service in services:
+            if is_standby and service.node is not None and not (is_before_faults and service.kind):
+                self._record_answer([service], invoke, event)
+                continue
+            if not is_standby:
+                self._rejections.pop(service, None)
+            self._record_failure(service, invoke, event)
 
-    def _record(self, node: str, responds: bool, event: Event, sent_ns: int) -> None:
-        """Ends, starts or extends a node's silence, given the completion of a request."""
-        if responds:
-            self.forget(node)
-            self._last_response_ns[node] = event.time
-            if sent_ns < self._first_fault_ns:
-                self._responded_before_faults.add(node)
-            return
-        silence = self._failed_requests.setdefault(node, Silence(event.time, event.time))
-        # A request that was sent before the silence began does not extend it: the node may have served others since.
-        if sent_ns >= silence.since_ns:
-            silence.until_ns = max(silence.until_ns, sent_ns)
+    def _record_answer(self, services: Sequence[Service], invoke: Event, event: Event) -> None:
+        if event.time < self._first_fault_ns:
+            self._worked.update({service: None for service in services if service.key is None})
+        if event.type is not EventType.OK or event.actual is not msgspec.UNSET:
+            self._rejections.update(services)
+            services = [each for each in services if not each.kind or self._rejections[each] >= REJECTIONS_IN_A_ROW]
+        if self._failed_polls:
+            self._failed_polls.pop(Service(event.served_by or event.node), None)
+        self._end_silences(services, invoke.time)
+
+    def _record_failure(self, service: Service, invoke: Event, event: Event) -> None:
+        silence = self._failed_requests.get(service)
+        max_pause_ns = self._terms.limit_s * NS / 2 + 3 * (event.time - invoke.time)  # probes wait for each other
+        if silence is None:
+            silence = Silence(event.time, event.time, event.time, self._served_ns.get(service, 0))
+        elif (service.kind or service.key) and invoke.time - silence.until_ns > max_pause_ns:
+            # Nobody tried for a long time, and no poll follows this service, so it may have worked meanwhile.
+            self._keep_if_overdue(service, silence)
+            silence = silence.restarted(event.time)
+        self._failed_requests[service] = silence
+        # A request that was sent before the silence began does not extend it: others may have been served since.
+        if invoke.time >= silence.since_ns:
+            silence.until_ns = max(silence.until_ns, invoke.time)
             silence.errors[event.error or "no response"] += 1
+
+    def _end_silences(self, services: Sequence[Service], sent_ns: int) -> None:
+        for service in services:
+            if sent_ns > self._served_ns.get(service, -1):
+                self._served_ns[service] = sent_ns
+            if service in self._failed_requests:
+                self._keep_if_overdue(service, self._failed_requests.pop(service))
+
+    def _keep_if_overdue(self, service: Service, silence: Silence) -> None:
+        """A silence of the cluster or of a node is not kept, since it may span a pause of the load. Its parts are."""
+        is_timed = self.quiet.since_ns is not None and not self._terms.assisted and (service.kind or service.key)
+        if is_timed and silence.length_s >= self._terms.limit_s and self.is_required(service):
+            self.was_overdue.setdefault(service, silence)

@@ -52,7 +52,7 @@ def find_quiet_period(history: History) -> QuietPeriod:
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), inf)
     healed = max((event.index for event in history.nemesis if _healed(event)), default=None)
     for operation in history.operations:
-        if operation.f not in READS and operation.outcome is not EventType.FAIL:
+        if operation.f not in READS and operation.outcome is not EventType.FAIL and not operation.invoke.probe:
             last = max(last, operation.invoked, -1 if operation.completion is None else operation.completion.index)
     return QuietPeriod(last, last == healed, restart)
 
@@ -63,6 +63,7 @@ def _healed(event: Event) -> bool:
 
 def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes) -> Convergence:
     """Checks the final reads. `steps` holds the writes and the reads of one mode."""
+    steps = _without_late_probes(steps, quiet)
     final: dict[tuple[str | None, int, bool], Step] = {}
     for step in steps:
         if not is_write(step) and step.operation.invoked > quiet.after:
@@ -82,6 +83,16 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
             writes[step.key].append(step)
     anomalies = [found for key, reads in by_key.items() for found in _disagreement(reads, writes[key], initial)]
     return Convergence(sum(map(len, by_key.values())), anomalies)
+
+
+def _without_late_probes(steps: Sequence[Step], quiet: QuietPeriod) -> list[Step]:
+    """Ends a key's steps at a probe's write in the quiet period, unless the run then waited for the key to converge."""
+    awaited = {step.key for step in steps if step.operation.invoke.final}
+    ends: dict[str | None, float] = {}
+    for step in steps:
+        if step.operation.invoke.probe and is_write(step) and step.operation.invoked > quiet.after:
+            ends[step.key] = min(step.operation.invoked, ends.get(step.key, inf))
+    return [step for step in steps if step.key in awaited or step.operation.invoked < ends.get(step.key, inf)]
 
 
 def _disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:

@@ -4,7 +4,7 @@
 
 1. Were the planned steps done?
 2. Did the final reads cover every write?
-3. Did clients reach every node, and did those nodes serve again at the end?
+3. Did clients reach every node, and did everything work again at the end (recovery_gaps.py)?
 4. Did the faults cause a failover?
 5. Did writes succeed for most of the run?
 
@@ -17,7 +17,7 @@ from __future__ import annotations
 
 import math
 from collections import Counter, defaultdict
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import pairwise
 from typing import Final
 
@@ -25,13 +25,15 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, is_up
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
+from raftstorm.checkers.cluster.silences import Service
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
+from raftstorm.checkers.coverage.recovery_gaps import assess_recovery
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import read_keys, unread_writes, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
-from raftstorm.checkers.invariants.final_recovery import describe_silence, track_silences
+from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write, longest_gap
 from raftstorm.checkers.replica_agreement import convergence_time_s
 from raftstorm.checkers.verdict import Gap
@@ -49,9 +51,14 @@ NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
 
 def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     yield from _planned_steps(recording.history, run)
+    is_overdue = False
     if not run.simulated:
+        silences = track_silences(recording, run)
+        is_overdue = silences.is_any_overdue
         yield from _read_back(recording.history, run)
-        yield from _nodes_reached(recording, run)
+        failing = silences.current().keys() & silences.unproven(run.final_reads_ns or 0)
+        yield from _nodes_reached(recording, run, [node for node in run.client_nodes if Service(node) in failing])
+        yield from assess_recovery(recording, run, silences)
         if len(run.client_nodes) != 1:
             seconds = convergence_time_s(recording.history)
             if seconds is not None:
@@ -61,7 +68,7 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         yield Gap("omitted-workloads", text, count=len(omitted))
     yield from _failovers(recording, run)
     yield from assess_changes(recording.history.nemesis)
-    yield from _outage(recording.history.operations, run)
+    yield from _outage(recording.history, run, is_overdue)
     delay = run.delay
     if delay is not None and delay.overloaded:
         yield Gap(
@@ -135,7 +142,7 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
         yield "Every written key was read at the end."
 
 
-def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
+def _nodes_reached(recording: Recording, run: RunOutline, silent: Collection[str]) -> Iterator[CoverageNote]:
     """Reports whether clients reached every node. It is enough that a node answers, as a follower does by rejecting."""
     requests_to: dict[str | None, list[Operation]] = defaultdict(list)
     for op in recording.history.operations:
@@ -161,10 +168,10 @@ def _nodes_reached(recording: Recording, run: RunOutline) -> Iterator[CoverageNo
         gaps.append(_unreached_gap(unreached, error, run))
     if unused:
         gaps.append(Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused)))
-    gaps += _unrecovered_nodes(recording, run, {node: requests_to[node] for node in serving})
+    gaps += _refusing_nodes(recording, run, {node: requests_to[node] for node in serving}, silent)
 
     every_node = "every node" if running <= set(run.client_nodes) else "every node that serves them"
-    if gaps:
+    if gaps or silent:
         yield from gaps
     elif rejecting:
         errors = dict.fromkeys(_commonest_error(requests_to[node]) for node in rejecting)
@@ -192,35 +199,27 @@ def _unreached_gap(nodes: Sequence[str], error: str, run: RunOutline) -> Gap:
     return Gap("unreached-nodes", text, harmless=False, count=len(nodes))
 
 
-def _unrecovered_nodes(
-    recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]]
+def _refusing_nodes(
+    recording: Recording, run: RunOutline, served: Mapping[str, Sequence[Operation]], silent: Collection[str]
 ) -> Iterator[Gap]:
-    """Yields a gap for each node that once served clients, but failed all of its last final reads.
+    """Yields a gap for each node that once served clients, and failed all its final reads although it is not `silent`.
 
-    The gap is harmless if the node is up and refuses clients as a standby does. There is none for a node that was
-    silent beyond the recovery limit, because that is reported as an anomaly."""
+    The gap is harmless if the node is up, and refuses clients as a standby does."""
     if run.final_reads_ns is None:
         return
     last_polls = {poll.get("node"): poll for poll in recording.statuses}
     restarted = any(event.f == FINAL_RESTART for event in recording.history.nemesis)
     occasion = "the final restart" if restarted else "healing"
     for node, operations in served.items():
-        final_reads = [op for op in operations if op.invoke.time >= run.final_reads_ns]
-        if not final_reads or any(is_served(op) or _error_code(op) == NOT_LEADER for op in final_reads):
+        final = [op for op in operations if op.invoke.time >= run.final_reads_ns]
+        if not final or node in silent or any(is_served(op) or _error_code(op) == NOT_LEADER for op in final):
             continue
-        silence = track_silences(recording, run).current().get(node)
-        if silence is None:
-            reads = "its only read" if len(final_reads) == 1 else f"all {len(final_reads):,} reads"
-            is_available = node not in last_polls or is_up(last_polls[node])
-            advice = "" if is_available else " It was still unavailable at the end: see its log."
-            text = f"{node} failed {reads} after {occasion} ({_commonest_error(final_reads)}).{advice}"
-            yield Gap("unrecovered-node", text, harmless=is_available, count=1)
-        elif run.recovery is None or silence.length_s < run.recovery.limit_s:
-            text = (
-                f"{describe_silence(node, silence, recording.statuses)}. The run ended before the recovery limit. "
-                f"Replay it to see whether {node} is stuck or only slow."
-            )
-            yield Gap("unrecovered-node", text, harmless=False, count=1)
+        noun = "request" if any(map(is_write, final)) else "read"
+        requests = f"its only {noun}" if len(final) == 1 else f"all {len(final):,} {noun}s"
+        is_available = node not in last_polls or is_up(last_polls[node])
+        advice = "" if is_available else " It was still unavailable at the end: see its log."
+        text = f"{node} failed {requests} after {occasion} ({_commonest_error(final)}).{advice}"
+        yield Gap("unrecovered-node", text, harmless=is_available, count=1)
 
 
 def _error_code(op: Operation) -> str:
@@ -308,15 +307,24 @@ def _listed(groups: Sequence[str]) -> str:
     return f"{'groups' if len(groups) > 1 else 'group'} {list_names(groups)}"
 
 
-def _outage(operations: Sequence[Operation], run: RunOutline) -> Iterator[CoverageNote]:
+def _outage(history: History, run: RunOutline, is_overdue: bool) -> Iterator[CoverageNote]:
     """Reports a long time without a successful write. If it was unintended and took most of the run, it is fatal."""
     begin, end = run.main
-    outage = longest_gap([op for op in operations if op.invoke.time <= end and is_write(op)])
+    outage = longest_gap([op for op in history.operations if begin <= op.invoke.time <= end and is_write(op)])
     length_s, main_s = (min(outage.end, end) - outage.begin) / NS, (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):
         return
-    intended = run.simulated or (run.chosen_faults and not run.overloaded)
-    fatal = not intended and length_s >= max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s)
     text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {outage.begin / NS:.1f} s"
-    remedy = "Repeat it on an idle machine." if run.overloaded else "Raise --time-limit and --nemesis-interval."
-    yield Gap("outage", f"{text}, so the run tested little. {remedy}" if fatal else f"{text}.", harmless=not fatal)
+    follows_fault = any(event.fault is not None and event.time < outage.end for event in history.nemesis)
+    if run.simulated or is_overdue or length_s < max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s):
+        yield Gap("outage", f"{text}.")
+    elif run.was_overloaded(*outage):
+        yield Gap("outage", f"{text}, so the run tested little. Repeat it on an idle machine.", harmless=False)
+    elif run.chosen_faults and follows_fault:
+        yield Gap("outage", f"{text}. That would make the run unknown if you had not chosen the faults.")
+    else:
+        remedy = "Raise --time-limit and --nemesis-interval."
+        if not follows_fault:
+            failed = (op for op in history.operations if outage.begin <= op.invoke.time < outage.end and is_write(op))
+            remedy = f"Without any fault, writes failed with {_commonest_error(failed)}."
+        yield Gap("outage", f"{text}, so the run tested little. {remedy}", harmless=False)

@@ -5,13 +5,13 @@ They are separate because every run imports them at start-up, and evidence.py ne
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.cluster.silences import Owners, RecoveryTerms
 
 MAX_LATE_SHARE: Final = 0.2
 """An idle machine wakes the harness about 3% late."""
@@ -24,6 +24,8 @@ class SchedulingDelay(msgspec.Struct):
     measured_s: float = 0.0
     total_s: float = 0.0
     max_s: float = 0.0
+    by_second: list[tuple[int, float]] | None = None
+    """The delay in each second of the run that had much of it. Releases before 0.9 did not record that."""
 
     @property
     def overloaded(self) -> bool:
@@ -60,7 +62,19 @@ class RunOutline:
     steps: Sequence[PlannedStep] = ()
     recovery: RecoveryTerms | None = None
     """None if the run did not wait for its nodes, as in releases before 0.7."""
+    roles: Mapping[str, str] = field(default_factory=dict)
+    owners: Owners = field(default_factory=dict)
+    has_short_timeout: bool = True
+    """True if requests of the main phase gave up so soon that their timeouts cannot tell a stuck from a slow node."""
 
     @property
     def overloaded(self) -> bool:
         return self.delay is not None and self.delay.overloaded
+
+    def was_overloaded(self, from_ns: int, until_ns: int) -> bool:
+        """Returns whether overload may explain what did not happen in this period."""
+        if self.delay is None or self.delay.by_second is None or not self.overloaded:
+            return self.overloaded
+        from_s, until_s = from_ns / 1e9, until_ns / 1e9
+        late_s = sum(late for second, late in self.delay.by_second if from_s - 1 < second and second - late < until_s)
+        return late_s > MAX_LATE_SHARE * (until_s - from_s)

@@ -55,6 +55,7 @@ class Availability:
         workload_rows = _served_rows(by_workload or {ALL: operations}, end_ns, recovery.pauses)
         for row in workload_rows:
             self._check_limits(findings, row["name"], row)
+        by_access = {"reads": [op for op in operations if not is_write(op)], "writes": [*filter(is_write, operations)]}
         group_rows = _served_rows(by_group, end_ns, recovery.pauses)
         for row in group_rows:
             self._check_limits(findings, f"group {row['name']}", row)
@@ -77,6 +78,7 @@ class Availability:
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
             groups=group_rows,
+            accesses=_served_rows(by_access, end_ns, recovery.pauses),
         )
 
     def _check_recoveries(self, findings: Findings, rows: Sequence[Mapping[str, Any]], recovery: Recovery) -> list[str]:
@@ -116,9 +118,11 @@ class Availability:
 
 
 def _measured_operations(history: History) -> Sequence[Operation]:
-    """Leaves out the operations from the final restart on. The harness stops all nodes there, which is no outage."""
+    """Leaves out the probes, and the operations from the final restart on, where the harness stops all nodes."""
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), PENDING)
-    return [op for op in without_follower_rejections(history.operations) if op.invoked < restart]
+    return [
+        op for op in without_follower_rejections(history.operations) if op.invoked < restart and not op.invoke.probe
+    ]
 
 
 def _served_rows(parts: NamedOperations, end_ns: int, load_pauses: Sequence[Period]) -> list[Row]:

@@ -133,7 +133,9 @@ class ConvergentSet:
 
 def _awaits_final_reads(operations: Sequence[Operation]) -> bool:
     """Returns True if a raftstorm run ended before its final reads. Other tools do not mark reads as eventual."""
-    return any(op.invoke.read == "eventual" for op in operations) and not _final_reads(operations)
+    last_add = max((op.returned for op in operations if op.f == "add" and op.outcome is EventType.OK), default=-1)
+    has_final_read = any(read.invoked > last_add for read in _final_reads(operations))
+    return any(op.invoke.read == "eventual" for op in operations) and not has_final_read
 
 
 def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly | None:

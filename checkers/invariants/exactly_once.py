@@ -125,7 +125,9 @@ class _Requests:
     def _check_losses(self, observations: SetObservations, outcomes: Outcomes, healed_index: int) -> None:
         """Reports the requests that disappeared for good, unless only stale reads can have missed them."""
         reads = (op for op in self._operations if op.f == "read" and op.outcome is EventType.OK)
-        fresh_reads = (op for op in reads if op.invoke.read not in WEAK or op.invoked > healed_index)
+        fresh_reads = (
+            op for op in reads if op.invoke.read not in WEAK or (op.invoked > healed_index and not op.invoke.probe)
+        )
         last_fresh_read = max((op.invoked for op in fresh_reads), default=-1)
         # These arrays have one entry for each of the `requests`.
         requests = list(observations.numbers)

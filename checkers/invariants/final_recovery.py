@@ -1,31 +1,42 @@
-"""Checks that the cluster and each of its nodes recover once all faults are healed.
+"""Checks that whatever worked before the faults works again after them, within the recovery limit.
 
 There are two kinds of evidence. Status polls show a replication group to be *leaderless*: no node leads or serves.
-Failed requests or polls show a node or the cluster to be *silent* at the end of the run. The check has two steps:
+Requests show a service, such as one node's writes, to be *silent* (cluster/silences.py). The check has two steps:
 
 1. The user's limit, --max-recovery, applies from the healing to the final restart. No group may stay leaderless, or
    keep several leaders, for that long.
-2. Unless step 1 found a leaderless group, the system's own limit applies from the final restart, or else the healing,
-   to the end. No group may stay leaderless, and neither the cluster nor a node silent, for that long.
+2. Unless step 1 found a leaderless group, the system's own limit applies. No group may stay leaderless at the end, and
+   no service may be silent without a fault, for that long.
 
-A run waits for recovery until the limit (harness/run/driver/recovery_wait.py). If it ended sooner, this checker finds
-nothing, and coverage/evidence.py makes the verdict unknown.
+A run tries for the whole limit (harness/run/driver/recovery_wait.py). If it ended sooner, or the failure has an excuse,
+this checker finds nothing, and coverage/recovery_gaps.py reports the missing evidence.
 """
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from heapq import merge
 from math import inf
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER, is_up
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group
-from raftstorm.checkers.cluster.silences import CLUSTER, NO_RECOVERY, STUCK_NODE, Silence, Silences
+from raftstorm.checkers.cluster.silences import (
+    CLUSTER,
+    NO_RECOVERY,
+    STUCK_NODE,
+    TIMEOUTS,
+    RecoveryTerms,
+    Service,
+    Silence,
+    Silences,
+    error_code,
+)
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
@@ -66,39 +77,83 @@ def check_final_recovery(
         anomalies += _check_system_limit(recording, run, healed, crashed)
     if not anomalies:
         return None
-    if run.overloaded:
+    whole_run = {"time": 0, "until": recording.history.events[-1].time}
+    periods = [whole_run | anomaly.details for anomaly in anomalies]
+    proven = [
+        each for each, at in zip(anomalies, periods, strict=True) if not run.was_overloaded(at["time"], at["until"])
+    ]
+    if not proven:
         reason = f"{anomalies[0].text}, but the machine was overloaded"
         return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=reason)
-    promise = "The cluster and each of its nodes serve again after all faults are healed."
-    return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=anomalies, details={"promise": promise})
+    promise = "Whatever worked before the faults works again after them, within the recovery limit."
+    return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=proven, details={"promise": promise})
 
 
 def _check_system_limit(
     recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
 ) -> list[Anomaly]:
-    """Returns the first of these that exists: the leaderless groups, the silent cluster, or the silent nodes."""
+    """Returns the leaderless groups, or else what is overdue at the end, or else what was overdue earlier."""
     assert run.recovery is not None
     limit_s = run.recovery.limit_s
     restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
     start = restarts[-1] if restarts else healed
     if run.recovery.assisted and (run.final_reads_ns or 0) < start.time:
         return []  # the system needs the hook before the final reads to recover, and the run ended without it
-    silences = track_silences(recording, run)  # keyed by node, or by CLUSTER for all nodes together
-    is_cluster_excused = bool(crashed) or CLUSTER in silences.excused()  # by a reported crash, or by lost data
+    silences = track_silences(recording, run)
+    if leaderless := list(_find_leaderless_groups(recording, limit_s, start=start, end_ns=inf, unpolled_s=POLL_GAP_S)):
+        return [] if crashed or silences.excuse(CLUSTER) else leaderless
 
-    leaderless = list(_find_leaderless_groups(recording, limit_s, start=start, end_ns=inf, unpolled_s=POLL_GAP_S))
-    if leaderless:
-        return [] if is_cluster_excused else leaderless
-
-    # Only requests after the healing have a timeout long enough to tell a stuck node from a slow one.
-    silent = {
-        node: _silence_anomaly(node, silence, recording.statuses, limit_s)
-        for node, silence in silences.current().items()
-        if silence.length_s >= limit_s and silence.until_ns > healed.time
+    # Requests after the healing always have a timeout long enough to tell a stuck node from a slow one.
+    at_end = {
+        service: silence
+        for service, silence in silences.current().items()
+        if silence.length_s >= limit_s and (silence.until_ns > healed.time or _is_conclusive(silence, run))
     }
-    if CLUSTER in silent:
-        return [] if is_cluster_excused else [silent[CLUSTER]]
-    return [silent[node] for node in sorted(silent) if node not in crashed]
+    earlier = {service: silence for service, silence in silences.was_overdue.items() if _is_conclusive(silence, run)}
+
+    def is_excused(service: Service, silence: Silence) -> bool:
+        has_crashed = service.node in crashed if service.node else bool(crashed)
+        return has_crashed or silences.excuse(service, silence.until_ns) is not None
+
+    def report(failed: Mapping[Service, Silence], silent: Mapping[Service, Silence]) -> list[Anomaly]:
+        # An excused failure of the cluster explains those of its nodes, but an excused node explains nothing.
+        relevant = {each: silence for each, silence in failed.items() if not (each.node and is_excused(each, silence))}
+        found = [outage for outage in outages(relevant, silent) if not is_excused(outage.service, outage.silence)]
+        return [_outage_anomaly(outage, recording, limit_s) for outage in found]
+
+    return report(at_end, silences.current()) or report(earlier, earlier)
+
+
+def _is_conclusive(silence: Silence, run: RunOutline) -> bool:
+    return bool(silence.errors) and not (run.has_short_timeout and error_code(silence.error) in TIMEOUTS)
+
+
+class Outage(NamedTuple):
+    """A silent service, and the others like it: the kinds of operation on the same node, or the keys."""
+
+    service: Service
+    silence: Silence
+    alike: Sequence[Service]
+
+
+def outages(failed: Mapping[Service, Silence], silent: Mapping[Service, Silence]) -> list[Outage]:
+    """Groups the failed services, and leaves out those that the failure of a wider one explains.
+
+    Other `silent` services join a group if they too have only failed since its silence began."""
+
+    def scope(service: Service) -> tuple[bool, bool, bool, str]:
+        """Sorts the cluster first, then its operations, its nodes, their operations, and the keys."""
+        return service.key is not None, service.node is not None, service.kind is not None, service.node or ""
+
+    found: list[Outage] = []
+    for service in sorted(failed, key=lambda service: (scope(service), -failed[service].length_s)):
+        reported_nodes = {outage.service.node for outage in found}
+        if None in reported_nodes or (found and service.node in (None, *reported_nodes)):
+            continue
+        alike = [each for each in silent if scope(each) == scope(service) and each != service and silent[each].errors]
+        lasting = [each for each in alike if silent[each].last_served_ns <= failed[service].since_ns]
+        found.append(Outage(service, failed[service], [service, *lasting]))
+    return found
 
 
 def _find_leaderless_groups(
@@ -176,7 +231,8 @@ def _lasting_leaders(polls: Polls, seconds: float) -> list[str]:
 
 def track_silences(recording: Recording, run: RunOutline) -> Silences:
     """Replays a run's events and polls in time order, to find who is silent at its end."""
-    silences = Silences(run.client_nodes, durable=run.recovery is None or run.recovery.durable)
+    silences = Silences(run.client_nodes, run.recovery or RecoveryTerms(inf), run.roles, run.owners)
+    silences.is_sharded = any("groups" in poll for poll in recording.statuses)
     # An assisted system needs a hook to recover, which runs just before the final reads. Its silences count from then.
     assisted_ns = run.final_reads_ns if run.recovery is not None and run.recovery.assisted else None
     sources: list[Sequence[Event | Mapping[str, Any]]] = [recording.history.events, recording.statuses]
@@ -195,30 +251,58 @@ def _time_of(record: Event | Mapping[str, Any]) -> int:
     return record.time if isinstance(record, Event) else int(record["time"])
 
 
-def _silence_anomaly(node: str, silence: Silence, polls: Polls, limit_s: float) -> Anomaly:
-    text = f"{describe_silence(node, silence, polls)}; the limit is {limit_s:g} s"
-    details = {"time": silence.since_ns, "until": silence.until_ns}
-    if node == CLUSTER:
-        return Anomaly(kind=NO_RECOVERY, text=text, details=details)
-    return Anomaly(kind=STUCK_NODE, text=text, details={"node": node, **details})
+def _outage_anomaly(outage: Outage, recording: Recording, limit_s: float) -> Anomaly:
+    node, silence = outage.service.node, outage.silence
+    details = {
+        "node": node,
+        "operations": sorted({each.kind.name for each in outage.alike if each.kind}),
+        "keys": [each.key for each in outage.alike if each.key],
+        "error": silence.error,
+    }
+    times = {"time": silence.since_ns, "until": silence.until_ns}
+    times |= {"last_served": silence.last_served_ns, "first_failed": silence.first_failed_ns}
+    return Anomaly(
+        kind=STUCK_NODE if node else NO_RECOVERY,
+        text=f"{describe_outage(outage, recording.statuses)}; the limit is {limit_s:g} s",
+        details={name: value for name, value in details.items() if value} | times,
+    )
 
 
-def describe_silence(node: str, silence: Silence, polls: Polls) -> str:
-    """Returns a clause such as "n1 served nothing for 60 s ...", with the evidence."""
-    subject = "the cluster" if node == CLUSTER else node
+def describe_outage(outage: Outage, polls: Polls) -> str:
+    """Returns a clause such as "n1 served no write in the 60 s after ...", with the evidence."""
+    service, silence = outage.service, outage.silence
     text = (
-        f"{subject} served nothing in the {silence.length_s:.0f} s after {silence.since_ns / NS:.1f} s, "
+        f"{_describe_failure(outage)} in the {silence.length_s:.0f} s after {silence.since_ns / NS:.1f} s, "
         "when no fault was active"
     )
     evidence = []
-    if silence.errors:
-        evidence.append(f"{plural(silence.errors.total(), 'request')} failed ({silence.errors.most_common(1)[0][0]})")
-    if node == CLUSTER and polls:
+    if len(outage.alike) > 1 and silence.errors:
+        evidence.append(f"requests failed with {silence.error}")
+    elif silence.errors:
+        evidence.append(f"{plural(silence.errors.total(), 'request')} failed ({silence.error})")
+    if service == CLUSTER and polls:
         evidence.append(f"at the end {_describe_roles(polls)}")
-    elif (last := _last_polls(polls).get(node)) is not None:
+    elif service.kind is None and (last := _last_polls(polls).get(service.node or "")) is not None:
         answers = f"its status() still answered ({last.get('role')})"
         evidence.append(answers if is_up(last) else "its status() did not answer")
     return f"{text}: {', and '.join(evidence)}" if evidence else text
+
+
+def _describe_failure(outage: Outage) -> str:
+    service = outage.service
+    if service.key is not None:
+        keys = list_names(sorted({str(each.key) for each in outage.alike}), "more keys")
+        action = "update" if service.kind else "read the acknowledged data of"
+        return f"{service.node or 'the cluster'} could not {action} {keys}"
+    return f"{service.node or 'the cluster'} served {'no ' + name_kinds(outage.alike) if service.kind else 'nothing'}"
+
+
+def name_kinds(services: Iterable[Service]) -> str:
+    """Returns a phrase such as "register cas or write"."""
+    names: dict[str, list[str]] = {}
+    for kind in sorted({each.kind for each in services if each.kind}):
+        names.setdefault(kind.workload, []).append(kind.name)
+    return " or ".join(f"{workload} {' or '.join(own)}".strip() for workload, own in names.items())
 
 
 def _in_group(group: str) -> str:

@@ -21,7 +21,7 @@ from numpy.typing import NDArray
 
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operations.operation import REJECTIONS, is_read_only
+from raftstorm.checkers.operations.operation import is_answer, is_read_only
 
 Times = NDArray[np.int64]
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)
@@ -45,7 +45,7 @@ class Gap(NamedTuple):
 
 
 def is_served(op: Operation) -> bool:
-    return op.outcome is EventType.OK or _failure_code(op) in REJECTIONS
+    return op.outcome is EventType.OK or (op.completion is not None and is_answer(op.completion))
 
 
 def _failure_code(op: Operation) -> str | None:

@@ -78,6 +78,13 @@ def is_read_only(f: str, value: Any, read: str | None = None) -> bool:
     return f in OBSERVING or is_declared_read(f, read) or (f == "txn" and all(step[0] == "r" for step in value or ()))
 
 
+def is_answer(completion: Event) -> bool:
+    """Returns whether a request was served: it succeeded, or the state of its object made the system reject it."""
+    if completion.type is not EventType.FAIL:
+        return completion.type is EventType.OK
+    return completion.refused or (completion.error or "").partition(":")[0] in REJECTIONS
+
+
 class Operation(msgspec.Struct, frozen=True, gc=False):
     """An invocation and its completion.
 

@@ -45,6 +45,7 @@ class Completion(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     min_index: int | None = None
     session: str | None = None
     served_by: str | None = None
+    refused: bool = False
     back_off_s: float = 0.0
     """How long the process waits before its next operation."""
 

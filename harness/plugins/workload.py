@@ -65,13 +65,15 @@ class WorkloadOptions:
     """The nodes that final reads should go through. Simulations have none."""
     idempotent: bool = False
     """True if additions to a set may be sent again."""
+    first_key: int = 0
+    """The number of the first key. It is above 0 for the generators of probes, which must not use the load's keys."""
 
 
 class Workload(Protocol):
     """The operations and checkers of one test.
 
     It may also define `needs` (the session protocols that it uses), `reads` (its default read mode) and `opt_in` (True
-    to exclude it from `--workload all`).
+    to exclude it from `--workload all`). Runs can probe its updates only if `generator` respects `first_key`.
     """
 
     @property

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from raftstorm.checkers.coverage.run_outline import SchedulingDelay
+from raftstorm.checkers.coverage.run_outline import MAX_LATE_SHARE, SchedulingDelay
 from raftstorm.harness.world import World
 
 PERIOD_S: Final = 0.05
@@ -12,6 +12,8 @@ PERIOD_S: Final = 0.05
 
 async def measure_delay(world: World, delay: SchedulingDelay) -> None:
     """Adds to `delay` until it is cancelled."""
+    delay.by_second = []
+    noted_s = 0.0
     while True:
         began = world.now()
         await world.sleep(PERIOD_S)
@@ -19,3 +21,7 @@ async def measure_delay(world: World, delay: SchedulingDelay) -> None:
         delay.measured_s += elapsed_s
         delay.total_s += max(elapsed_s - PERIOD_S, 0)
         delay.max_s = max(delay.max_s, elapsed_s - PERIOD_S)
+        if (second := world.now() // 10**9) != began // 10**9:
+            if delay.total_s - noted_s > MAX_LATE_SHARE / 2:
+                delay.by_second.append((second, round(delay.total_s - noted_s, 2)))
+            noted_s = delay.total_s

@@ -162,6 +162,8 @@ class Availability(Struct):
     recovery_by_kind: list[KindRecovery] = []
     failovers: list[Failover] = []
     failover_ms: Quantiles = field(default_factory=Quantiles)
+    accesses: list[Served] = []
+    """The reads, and the writes."""
 
 
 class StoredVerdict(Struct, dict=True):

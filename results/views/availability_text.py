@@ -32,6 +32,14 @@ def gap_text(row: Served) -> str:
     return f"{row.longest_gap_s:.3f} s, from {row.longest_gap_from_s:.3f} s"
 
 
+def differing_accesses(measured: Availability) -> Sequence[Served]:
+    """Returns the rows of reads and writes if their shares or gaps differ so much that a total would mislead."""
+    rows = [row for row in measured.accesses if row.operations]
+    shares, gaps_s = [row.share or 0 for row in rows], [row.longest_gap_s or 0 for row in rows]
+    differ = rows and (max(shares) - min(shares) > 0.1 or max(gaps_s) > 1.25 * min(gaps_s) + 0.5)
+    return rows if differ else ()
+
+
 def time_text(time_ms: float | None, missing: str = "never") -> str:
     """Formats milliseconds as "12 ms" or "1.05 s", and None as `missing`."""
     if time_ms is None:
@@ -118,7 +126,12 @@ def strips(measured: Availability) -> list[dict[str, Any]]:
             "bars": [(at, share) for at, share in enumerate(row.shares) if share is not None],
             "length": len(row.shares),
         }
-        for what, rows in (("workload", measured.workloads), ("group", measured.groups), ("node", measured.nodes))
+        for what, rows in (
+            ("workload", measured.workloads),
+            ("all", differing_accesses(measured)),
+            ("group", measured.groups),
+            ("node", measured.nodes),
+        )
         for row in rows
     ]
 

@@ -177,7 +177,7 @@ def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     yield Field("Operations", _operations(verdict.operations), _Priority.LOW)
     yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Priority.LOW)
     yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Priority.VERY_LOW)
-    yield Field("Availability", _served(details.workloads, details.groups, verdict.phases), _Priority.VERY_LOW)
+    yield Field("Availability", _availability(verdict), _Priority.VERY_LOW)
     if failover := availability_text.failover_text(details):
         yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Priority.LOWEST)
     if recovery := availability_text.recovery_text(details):
@@ -241,14 +241,23 @@ def _reads(mode: Mode) -> str:
     return text
 
 
-def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Sequence[Phase]) -> str:
+def _availability(verdict: StoredVerdict) -> str:
+    measured = verdict.availability
+    accesses = availability_text.differing_accesses(measured)
+    texts = [_served([row], (), verdict.phases, plain(row.name, 40)) for row in accesses]
+    if measured.groups or not accesses:
+        texts.append(_served(measured.workloads, measured.groups, verdict.phases, "operations"))
+    return "; ".join(texts)
+
+
+def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Sequence[Phase], what: str) -> str:
     total = sum(row.operations for row in workloads)
     if not total:
         return ""
     served = sum((row.share or 0) * row.operations for row in workloads)
     worst = max([*groups, *workloads], key=lambda row: row.longest_gap_s or 0)
     gap = availability_text.time_text(1000 * (worst.longest_gap_s or 0))
-    text = f"{availability_text.share_text(served / total)} of operations served, longest gap {gap}"
+    text = f"{availability_text.share_text(served / total)} of {what} served, longest gap {gap}"
     if worst in groups:
         text += f" in group {plain(worst.name, 40)}"
     main_end_ns = next((phase.end for phase in phases if phase.name == "main"), None)
@@ -264,7 +273,7 @@ def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:
     lines = [f"Report: {report}"]
     if verdict.run:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
-        if verdict.causes and verdict.causes[0].is_missing:
+        if verdict.causes and verdict.causes[0].needs_shrinking:
             lines.append(f"Shrink: {plain(replay_command(Path(verdict.run), command='shrink'), 4000)}")
     return lines
 

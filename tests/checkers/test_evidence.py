@@ -135,7 +135,14 @@ def test_a_leader_that_outlasts_all_faults_is_stated(faults, later, expected):
 )
 def test_outages_and_overload(last_s, outline, expected):
     writes = [op(at, "write", "ok" if at <= last_s else "fail") for at in range(31)]
-    assert gaps(assess(*writes, op(32, "read"), **outline)) == expected
+    assert gaps(assess(FAULT, *writes, op(32, "read"), **outline)) == expected
+
+
+def test_chosen_faults_do_not_excuse_an_outage_that_none_preceded():
+    writes = [op(at, "write", "ok" if at > 25 else "fail", error="no volumes") for at in range(31)]
+    [gap] = [each for each in assess(*writes, op(32, "read"), chosen_faults=True) if isinstance(each, Gap)]
+    assert not gap.harmless
+    assert gap.text.endswith("Without any fault, writes failed with no volumes.")
 
 
 @pytest.mark.parametrize(

@@ -23,8 +23,7 @@ from raftstorm.harness.world import World
 
 TIMEOUT_S: Final = 10.0
 MAX_SHOWN: Final = 80
-WEAK_READ_DELAY_S: Final = 0.2
-"""Weak reads may lag behind a write, so they wait this long."""
+REREAD_INTERVAL_S: Final = 0.1
 ANY, REFUSED, TOKEN = "any value", "a rejection", "an integer token"
 """Placeholders for an expected result. As an argument, TOKEN stands for the result of the previous step."""
 MUST_SUCCEED: Final = "this call must succeed on a healthy cluster"
@@ -175,11 +174,15 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
         arguments = [last_result if argument == TOKEN else argument for argument in step.arguments]
         for keywords in _keywords_per_call(step.method, system):
             read_mode = keywords.get("mode")
-            if read_mode in ("sequential", "stale", "eventual"):
-                await world.sleep(WEAK_READ_DELAY_S)
+            # A weak read may lag behind a write, for example until a worker has done its job.
+            is_weak = read_mode in ("sequential", "stale", "eventual")
+            deadline_ns = world.now() + (traits(system).convergence_timeout_s * 1e9 if is_weak else 0)
             call_text = _describe_call(system, step.method, _show_arguments(system, arguments, read_mode))
             try:
                 last_result = await _call(client, step, arguments, keywords)
+                while last_result != step.expected and world.now() < deadline_ns:
+                    await world.sleep(REREAD_INTERVAL_S)
+                    last_result = await _call(client, step, arguments, keywords)
             except Exception as error:
                 yield Check(call_text, False, describe_failure(error), MUST_SUCCEED)
                 return

@@ -20,6 +20,7 @@ from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
+from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import ReplicaSummary
@@ -27,6 +28,7 @@ from raftstorm.harness.run.checking.accident import Accident
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.final_restart import PHASE, READS_PHASE
+from raftstorm.harness.run.driver.real_steps import FINAL_CALL_TIMEOUT_S
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import listing
@@ -127,6 +129,9 @@ class RunMetadata(msgspec.Struct):
             delay=self.scheduling_delay,
             steps=self._steps(experiment),
             recovery=self.recovery or self._earlier_recovery_terms(),
+            roles={node.name: node.role for node in self.topology},
+            owners={name: plugins.load("workload", name).owns for name in experiment.workload},
+            has_short_timeout=experiment.call_timeout < FINAL_CALL_TIMEOUT_S,
         )
 
     def _earlier_recovery_terms(self) -> RecoveryTerms | None:

@@ -17,7 +17,7 @@ The check has three steps:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final, NamedTuple
 
@@ -25,7 +25,7 @@ import msgspec
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.progress import NS, PROGRESS, STALLED, Backlog, Pause, ReplicaLag
-from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.cluster.silences import RecoveryTerms, Service
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.stats import quantiles
 from raftstorm.checkers.events import FINAL_RESTART, Event
@@ -51,6 +51,7 @@ class FinalReads(NamedTuple):
     """False if the run was cut short during these reads."""
     pause: Pause | None
     """The pause that was going on at their end, or None if no work was waiting."""
+    waiting_keys: Collection[str | None]
 
 
 def _replay(history: History, run: RunOutline, backlog: Backlog) -> list[FinalReads]:
@@ -64,7 +65,7 @@ def _replay(history: History, run: RunOutline, backlog: Backlog) -> list[FinalRe
             backlog.observe(event)
         if events:
             after_main = [event for event in events if event.time > main_end_ns]
-            series.append(FinalReads(after_main, step in done_steps, backlog.pause()))
+            series.append(FinalReads(after_main, step in done_steps, backlog.pause(), backlog.waiting()))
     return series
 
 
@@ -96,7 +97,12 @@ class ProgressCheck:
 
     def settled_recording(self) -> Recording:
         """Returns the recording without premature final reads, except that those of sets become ordinary reads."""
-        premature = [event for reads in self._final_reads if self._are_premature(reads) for event in reads.events]
+        premature = [
+            event
+            for reads in filter(self._are_premature, self._final_reads)
+            for event in reads.events
+            if event.key in reads.waiting_keys or not reads.is_done  # a backlog excuses only the keys that it holds
+        ]
         if not any(event.final for event in premature):
             return self.recording
         premature_reads = {event.index for event in premature if event.read is not None}
@@ -120,10 +126,11 @@ class ProgressCheck:
             result.details["warnings"] = [*self._warnings()]
             if reason := self._unfinished_work():
                 result.verdict, result.reason = Verdict.UNKNOWN, reason
-        elif excuse := self._excuse(has_crashed):
-            result.verdict, result.reason = Verdict.UNKNOWN, f"{anomalies[0].text}, but {excuse}"
+        elif proven := [anomaly for anomaly in anomalies if not self._excuse(anomaly, has_crashed)]:
+            result.verdict, result.anomalies = Verdict.INVALID, proven
         else:
-            result.verdict, result.anomalies = Verdict.INVALID, anomalies
+            excuse = self._excuse(anomalies[0], has_crashed)
+            result.verdict, result.reason = Verdict.UNKNOWN, f"{anomalies[0].text}, but {excuse}"
         return result
 
     def _stalled_work(self) -> Iterator[Anomaly]:
@@ -152,13 +159,15 @@ class ProgressCheck:
         for pause in lag.stalls.values():
             yield _anomaly(pause, f"{describe_pause(pause, self.evidence)} (the limit is {self._replica_limit_s:g} s)")
 
-    def _excuse(self, has_crashed: bool) -> str | None:
+    def _excuse(self, stall: Anomaly, has_crashed: bool) -> str | None:
         """Returns why a stall proves nothing about the system's progress, if there is such a reason."""
         if has_crashed:
             return "a server had crashed"
-        if self.run.overloaded:
+        if self.run.was_overloaded(stall.details["time"], stall.details["until"]):
             return "the machine was overloaded"
-        return "a fault had destroyed data" if track_silences(self.recording, self.run).excused() else None
+        return track_silences(self.recording, self.run).excuse(
+            Service(stall.details.get("node")), stall.details["until"]
+        )
 
     def _resumption(self, pause: Pause) -> str | None:
         """Returns a sentence about how work resumed after a pause, or None if it never did."""

@@ -19,7 +19,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
-from raftstorm.checkers.operations.operation import REJECTIONS, is_read_only
+from raftstorm.checkers.operations.operation import is_answer, is_read_only
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.leadership import LEADER
@@ -365,8 +365,7 @@ class ConditionalSchedule:
                 self._writes_sent_ns[event.process] = event.time
             return
         sent_ns = self._writes_sent_ns.pop(event.process, None)
-        is_served = event.type is EventType.OK or (event.error or "").partition(":")[0] in REJECTIONS
-        if sent_ns is None or not is_served:
+        if sent_ns is None or not is_answer(event):
             return
         self._stalls.served(event.time)
         if sent_ns >= self._since_change.since_ns:

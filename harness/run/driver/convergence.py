@@ -6,7 +6,7 @@ No single read of such a system shows its final state. checkers/replica_agreemen
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any, Final
 
 import msgspec
@@ -42,11 +42,12 @@ class Convergence:
     def __init__(
         self,
         plan: Plan,
+        mode: str,
         world: World,
         recorder: Recorder,
         interpreter: Interpreter,
         mix: WorkloadMix,
-        progress: ProgressWait,
+        progress: ProgressWait | None = None,
     ) -> None:
         self._world = world
         self._interpreter = interpreter
@@ -54,21 +55,31 @@ class Convergence:
         self._progress = progress
         self._nodes = plan.topology.client_nodes
         self._timeout_ns = traits(plan.system).convergence_timeout_s * NS
-        self._mode = convergent_mode(plan)
+        self._mode = mode
         self._updates: dict[Key, list[Event]] = defaultdict(list)
         self._responses: dict[Key, dict[str | None, Event]] = defaultdict(dict)
         """The latest response to a final read, by key and node."""
         recorder.subscribe(self._observe)
 
+    @property
+    def diverged(self) -> bool:
+        return any(len({*map(comparable, self._results(key))}) > 1 for key in self._responses)
+
+    def _waiting_keys(self) -> Collection[Key]:
+        return () if self._progress is None else self._progress.backlog.waiting()
+
+    def _has_stalled(self) -> bool:
+        return self._progress is not None and self._progress.has_stalled
+
     def reason_not_to_restart(self) -> str | None:
         """Returns why the final restart must be skipped, or None if it should follow.
 
         Stalled work does not prevent the restart, which shows whether that work was lost."""
-        waiting = self._progress.backlog.waiting()
+        waiting = self._waiting_keys()
         read_keys = [key for key in self._responses if key not in waiting and self._results(key)]
         if not all(map(self._is_correct, read_keys)):
             return "a restart could hide that the nodes have not converged"
-        if waiting and not self._progress.has_stalled:
+        if waiting and not self._has_stalled():
             return "accepted work was missing"
         return None
 
@@ -76,21 +87,21 @@ class Convergence:
         """Repeats the reads until all keys have settled or the time is up. `reads` is keyed by workload index."""
         began_ns = self._world.now()
         self._responses.clear()
-        pending = self._unsettled(reads)
+        pending = self._unsettled(reads, given_up=())
         while any(pending.values()):
             round_ns = self._world.now()
             generators = {workload: gen.lift(self._through_every_node(pending[workload])) for workload in pending}
             await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, generators))
             if self._is_time_up(began_ns, round_ns):
                 return
-            pending = self._unsettled(pending)
+            pending = self._unsettled(pending, given_up=self._waiting_keys() if self._has_stalled() else ())
             if any(pending.values()):
                 await self._world.sleep(ROUND_PAUSE_S)
 
     def _is_time_up(self, first_round_ns: int, this_round_ns: int) -> bool:
         """Returns whether to stop reading. The limit is extended while accepted work keeps becoming visible."""
-        if self._progress.has_stalled:
-            return True
+        if self._progress is None or self._has_stalled():
+            return this_round_ns >= first_round_ns + self._timeout_ns
         backlog = self._progress.backlog
         pause = backlog.pause()  # the period since waiting work last advanced
         if pause is None:  # no advance is expected
@@ -101,9 +112,13 @@ class Convergence:
             unchanged_since_ns = pause.since_ns
         return this_round_ns >= max(first_round_ns, unchanged_since_ns) + self._timeout_ns
 
-    def _unsettled(self, reads: Mapping[int, Sequence[Invocation]]) -> dict[int, list[Invocation]]:
+    def _unsettled(
+        self, reads: Mapping[int, Sequence[Invocation]], given_up: Collection[Key]
+    ) -> dict[int, list[Invocation]]:
         return {
-            workload: [each for each in invocations if each.read is not None and not self._settled(each.key)]
+            workload: [
+                each for each in invocations if each.read and each.key not in given_up and not self._settled(each.key)
+            ]
             for workload, invocations in reads.items()
         }
 

@@ -1,8 +1,9 @@
 """Takes a running cluster through the phases of a run, in real or virtual time. Each has a section of `Coordinator`:
 
 1. The main phase. The interpreter runs the clients, while a schedule sends commands to the nemesis through a queue.
+   On real nodes, probes first find out what works.
 2. Healing. All faults end, and the run waits for a leader and for the nodes to catch up.
-3. The final reads, and the comparison of the members' states.
+3. Probes of whatever worked before, the final reads, and the comparison of the members' states.
 4. The final restart, if it is planned. All nodes crash and restart, and phase 3 is repeated.
 
 `steps` lists what follows the main phase. Each step is marked as done, or as skipped with a reason, and the verdict
@@ -17,6 +18,7 @@ import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, replace
+from functools import partial
 from random import Random
 from typing import Any, Final
 
@@ -184,6 +186,8 @@ class Coordinator:
             self._real = RealSteps(
                 plan, self.recovery_terms, self._world, monitor, recorder, self.interpreter, self._workload_mix
             )
+            if (disks := self._capabilities.disks) is not None and hasattr(disks, "accepts_writes"):
+                disks.accepts_writes = self._real.recovery.accepts_writes
         recorder.subscribe(self._forward_load_change)
         self.steering = None if manual_faults is None else self._create_steering(manual_faults)
 
@@ -255,6 +259,9 @@ class Coordinator:
             self.interrupted = Interrupted(round(self._main_elapsed_ns() / 1e9, 3), self._experiment.time_limit)
         self.interpreter.stop()
 
+    def _is_stopped(self) -> bool:
+        return self.interrupted is not None or self.stopped_after_s is not None
+
     def _main_elapsed_ns(self) -> int:
         """Returns 0 before the main phase. The user can already stop the run while clock drift is being verified."""
         return 0 if self._main_began_ns is None else self._world.now() - self._main_began_ns
@@ -275,6 +282,8 @@ class Coordinator:
             await self._nemesis.abandon()
 
     async def _run_phases(self, before_restart: Callable[[], Awaitable[bool]] | None) -> None:
+        if self._real is not None and not self._is_stopped():
+            await self._real.recovery.without_load(partial(self._real.recovery.before_faults, self._is_stopped))
         with self._phase("main", self._experiment.time_limit):
             self._main_began_ns = self._world.now()
             await self._run_main_phase()
@@ -284,6 +293,7 @@ class Coordinator:
         was_cut_short = self._exceeds_recovery_limit()  # a schedule ends at a node that does not recover
         await self._run_final_reads(FINAL_READS)
         await self._compare_members()
+        await self._update_keys(only_failing=final_restart.PHASE in self.steps)
         if was_cut_short and not self._exceeds_recovery_limit():
             self.steps[MAIN_PHASE] = PlannedStep(MAIN_PHASE, skipped="a node recovered only after the recovery limit")
 
@@ -295,6 +305,7 @@ class Coordinator:
                 await self._restart_all_nodes()
                 await self._run_final_reads(final_restart.READS_PHASE)
                 await self._compare_members()
+                await self._update_keys(only_failing=False)
         await self._close()
 
     async def _close(self) -> None:
@@ -309,7 +320,7 @@ class Coordinator:
             raise PluginError(f"Closing a client raised {plugins.describe(error)}.") from error
 
     def _exceeds_recovery_limit(self) -> bool:
-        """Returns True if a node, or the whole cluster, has served nothing for longer than the recovery limit."""
+        """Returns True if something that worked before the faults has failed for longer than the recovery limit."""
         return self._real is not None and bool(self._real.recovery.unrecovered)
 
     def _skip(self, reason: str, *names: str) -> None:
@@ -326,7 +337,7 @@ class Coordinator:
             bursts = play_schedule(self._world, burst_schedule(self._experiment.rate), self._put_scheduled)
             schedules.append(self._world.spawn(bursts, name="bursts"))
         try:
-            await self.interpreter.run(self._operations())
+            await self.interpreter.run(None if self._real and self._is_stopped() else self._operations())
         finally:
             for task in schedules:
                 task.cancel()
@@ -403,7 +414,10 @@ class Coordinator:
     # 2. Healing
 
     async def _heal(self) -> None:
-        await self._nemesis.heal_all(deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s))
+        heal_all = partial(
+            self._nemesis.heal_all, deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s)
+        )
+        await (heal_all() if self._real is None else self._real.recovery.without_load(heal_all))  # a repair may probe
         await self._wait_ready()
         self.steps[HEALING].done = True
         if self._exceeds_recovery_limit():
@@ -445,17 +459,17 @@ class Coordinator:
     # 3. The final reads
 
     async def _run_final_reads(self, phase: str) -> None:
-        # A node that has not recovered would use up any time that the reads are given.
-        seconds = FINAL_CALL_TIMEOUT_S if self._exceeds_recovery_limit() else FINAL_READS_S
-        with self._phase(phase, seconds):
+        with self._phase(phase, FINAL_READS_S):
             if self._real is None:
                 await self._run_hook()
-                await self.interpreter.run(self._workload_mix.final(seconds, self.interpreter.keys))
+                await self.interpreter.run(self._workload_mix.final(FINAL_READS_S, self.interpreter.keys))
             else:
-                await self._real.final_reads(self._system, self._run_hook, seconds)
-                if self.interrupted is None:
-                    await self._real.recovery.after_final_reads()
+                await self._real.final_reads(self._system, self._run_hook, FINAL_READS_S, waits=not self.interrupted)
         self.steps[phase].done = True
+
+    async def _update_keys(self, *, only_failing: bool) -> None:
+        if self._real is not None and self.interrupted is None:
+            await self._real.update_keys(FINAL_READS_S, only_failing=only_failing)
 
     async def _run_hook(self) -> None:
         """Runs the system's `before_final_reads`. An error is kept until after those reads, which may explain it."""

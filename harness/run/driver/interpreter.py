@@ -88,6 +88,11 @@ class Interpreter:
         return tuple(self._keys)
 
     @property
+    def processes(self) -> tuple[int | str, ...]:
+        """The current process of each thread."""
+        return self._processes
+
+    @property
     def issued(self) -> int:
         """The number of operations issued so far."""
         return self._issued
@@ -137,6 +142,15 @@ class Interpreter:
         self._interjected.add(invocation.process)
         self._issue(invocation, self._context())
 
+    async def replace_process(self, process: int) -> None:
+        """Gives the thread of a free process a new one."""
+        thread = self._threads[process % self.concurrency]
+        self._free &= ~(1 << thread.number)
+        try:
+            await thread.retire()
+        finally:
+            self.freed(thread.number)
+
     async def replace_processes(self) -> None:
         """Gives every thread a new process, and thus a new client. Call it between two runs."""
         for thread in self._threads:
@@ -185,6 +199,7 @@ class Interpreter:
             value=invocation.value,
             read=invocation.read,
             final=invocation.final,
+            probe=invocation.process in self._interjected,
         )
         if invocation.process not in self._interjected:
             self._generator = self._generator.update(self._context(), event)
@@ -245,6 +260,8 @@ class Interpreter:
             served_by=completion.served_by,
             read=invocation.read,
             final=invocation.final,
+            refused=completion.refused,
+            probe=invocation.process in self._interjected,
         )
         if invocation.process in self._interjected:
             self._interjected.remove(invocation.process)

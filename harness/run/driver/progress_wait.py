@@ -15,7 +15,7 @@ fault, `between_faults` then takes four steps:
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from itertools import count
 from typing import Any, Final
 
@@ -33,6 +33,7 @@ from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
 
 POLL_INTERVAL_S: Final = 0.1
+MIN_POLL_INTERVAL_S: Final = 0.005
 REREAD_AFTER_NS: Final = NS
 MAX_FRESH_REQUESTS: Final = 3
 """Several are tried, because a front end may refuse the first one on a connection that a fault has broken."""
@@ -43,6 +44,13 @@ FIRST_FRESH_ELEMENT: Final = 1_000_001
 """Fresh requests add elements from this number on, far above those of the workload, which start at 0."""
 UNCONFIRMED_LIMITS: Final = 2
 """If reads or polls fail, no pause is ever confirmed. A wait then ends after this many times its limit."""
+
+
+async def wait_while(world: World, probe: Callable[[], Awaitable[bool]], timeout_s: float) -> None:
+    """Calls `probe` until it returns False. Most waits are brief, so the pauses are short at first."""
+    began_ns = world.now()
+    while await probe() and (waited_s := (world.now() - began_ns) / NS) < timeout_s:
+        await world.sleep(min(MIN_POLL_INTERVAL_S + waited_s / 50, POLL_INTERVAL_S))
 
 
 class ProgressWait:
@@ -198,6 +206,7 @@ class ProgressWait:
             running.cancel()
 
     async def _wait_while(self, is_waiting: Callable[[], bool], timeout_s: float) -> None:
-        deadline_ns = self._world.now() + timeout_s * NS
-        while is_waiting() and self._world.now() < deadline_ns:
-            await self._world.sleep(POLL_INTERVAL_S)
+        async def probe() -> bool:
+            return is_waiting()  # `watch` sends the reads
+
+        await wait_while(self._world, probe, timeout_s)

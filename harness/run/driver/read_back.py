@@ -51,6 +51,9 @@ class ReadBack:
         await self._interpreter.run(final_reads)
         if convergence is not None:
             await convergence.run(self._reads(self._written))
+        await self.read_remaining(timeout_s)
+
+    async def read_remaining(self, timeout_s: float) -> None:
         self._last_read_ns = self._world.now()
         while reads := self._reads(self._unread):
             rounds = {number: Round(tuple(own)) for number, own in reads.items()}

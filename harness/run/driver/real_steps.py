@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine
 from functools import partial
+from math import inf
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.silences import RecoveryTerms
@@ -22,6 +23,7 @@ from raftstorm.harness.world import World
 
 FINAL_CALL_TIMEOUT_S: Final = 3.0
 """Final reads on real nodes get at least the default timeout. They may be large, and the verdict needs every one."""
+BEFORE_HOOK_S: Final = 5.0
 
 
 class RealSteps:
@@ -42,28 +44,55 @@ class RealSteps:
         self.progress = ProgressWait(terms, world, monitor, recorder, interpreter, mix)
         self.convergence: Convergence | None = None
         """Repeats the final reads until the nodes agree. Linearizable reads need no repeating."""
-        if convergent_mode(plan) is not None:
-            self.convergence = Convergence(plan, world, recorder, interpreter, mix, self.progress)
+        if (mode := convergent_mode(plan)) is not None:
+            self.convergence = Convergence(plan, mode, world, recorder, interpreter, mix, self.progress)
 
     async def between_faults(self) -> bool:
         """Waits until the nodes serve and work advances. Returns False if either takes too long."""
         return await self.recovery.between_faults() and await self.progress.between_faults()
 
     async def final_reads(
-        self, system: System, run_hook: Callable[[], Coroutine[Any, Any, None]], seconds: float
+        self, system: System, run_hook: Callable[[], Coroutine[Any, Any, None]], seconds: float, *, waits: bool
     ) -> None:
-        """Sends a request that shows whether background work goes on, runs the system's hook, and reads everything."""
+        """Waits until every operation works, runs the system's hook, and reads everything.
+
+        Unless it `waits`, as after an interruption, it only reads."""
+        recovery, has_hook = self.recovery, self._terms.assisted and isinstance(system, PreparesFinalReads)
+        await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+        if self._terms.assisted:  # the system needed a hook or a restart to recover, so count from now
+            recovery.silences.restart(self._world.now())
+        # The hook may be what makes the probes' updates visible, but also what makes the system work again.
+        works = not waits or await recovery.before_final_reads(BEFORE_HOOK_S if has_hook else inf)
+        await self._run_hook(system, run_hook)
+        if has_hook:
+            recovery.silences.restart(self._world.now())
+            if not works and await recovery.before_final_reads():
+                await self._run_hook(system, run_hook)
+
+        began_ns = self._world.now()
+        await self._read_everything(system, seconds)
+        if waits and await recovery.after_final_reads(began_ns):
+            await self._read_everything(system, seconds)
+        if waits and not recovery.unrecovered:
+            await self.progress.for_replicas()
+
+    async def update_keys(self, seconds: float, *, only_failing: bool) -> None:
+        """Shows that old keys still accept updates, once nothing needs their values any more."""
+        if not self._plan.experiment.keep and await self.recovery.update_keys(only_failing=only_failing):
+            await self._read_back.read_remaining(seconds)
+
+    async def _run_hook(self, system: System, run_hook: Callable[[], Coroutine[Any, Any, None]]) -> None:
+        """Sends a request that shows whether background work goes on, and runs the hook."""
         recovery, progress = self.recovery, self.progress
         if progress.lacks_fresh_request or progress.backlog.waiting():
             await recovery.without_load(progress.send_fresh_request)
-
         if isinstance(system, PreparesFinalReads) and progress.backlog.waiting():  # the hook may wait for that work
             await recovery.without_load(partial(progress.unless_stalled, run_hook))
         else:
             await run_hook()
-        if self._terms.assisted:  # the system needed a hook or a restart to recover, so count from now
-            recovery.silences.restart(self._world.now())
 
-        await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+    async def _read_everything(self, system: System, seconds: float) -> None:
+        if self.recovery.unrecovered:  # what has not recovered would use up any time that the reads are given
+            seconds = FINAL_CALL_TIMEOUT_S
         await self._queue_drain.run(self._plan.topology.client_nodes, traits(system))
         await self._read_back.run(self._mix.final(seconds, self._interpreter.keys), seconds, self.convergence)

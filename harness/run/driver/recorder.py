@@ -68,6 +68,8 @@ class Recorder:
         effects: list[str] | None = None,
         served_by: str | None = None,
         final: bool = False,
+        refused: bool = False,
+        probe: bool = False,
     ) -> Event:
         """Appends one event, and returns it with its index and time. Raises CannotRun if it cannot be written. The
         recorder is then closed, since the next line would follow a broken one."""
@@ -92,6 +94,8 @@ class Recorder:
             effects=effects,
             served_by=served_by,
             final=final,
+            refused=refused,
+            probe=probe,
         )
         self._append(encode(event))
         self._index += 1

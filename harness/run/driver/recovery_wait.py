@@ -1,38 +1,49 @@
-"""Waits for the nodes that have stopped serving, until they respond or the recovery limit has passed.
+"""Gathers the evidence for the rule of recovery: whatever worked before the faults works again after them.
 
-A *silence* is a period in which a node, or the whole cluster, serves no request (checkers/cluster/silences.py). The
-load may be paused or may avoid a silent node, so the wait sends reads of its own, called probes. They are copies of the
-workload's, and are recorded in the history, which checkers/invariants/final_recovery.py checks.
+`before_faults` finds out what works. Every later method names the services (checkers/cluster/silences.py) that have yet
+to show that they work again, and `_wait` probes those until they do, or one has failed for the recovery limit. The
+probes are recorded in the history, from which checkers/invariants/final_recovery.py derives the verdict.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Mapping
-from itertools import count
-from typing import Final
+from collections.abc import Awaitable, Callable, Collection, Sequence
+from math import ceil, inf
+from typing import Final, TypeVar
 
-import msgspec
-
-from raftstorm.checkers.cluster.silences import CLUSTER, RecoveryTerms, Silence, Silences
-from raftstorm.checkers.coverage.unread_writes import Key, read_keys
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.cluster.silences import (
+    CLIENT_BUG,
+    CLUSTER,
+    RecoveryTerms,
+    Service,
+    Silence,
+    Silences,
+    error_code,
+)
+from raftstorm.checkers.events import Event
 from raftstorm.harness.plugins import generator as gen
-from raftstorm.harness.plugins.client import is_read_only
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import UNAVAILABLE, Status, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.probes import Probes, Route
+from raftstorm.harness.run.driver.progress_wait import wait_while
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.rereads import read_of
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
 
-POLL_INTERVAL_S: Final = 0.02
-PROBE_INTERVAL_NS: Final = NS // 4
+T = TypeVar("T")
+
 MARGIN_S: Final = 0.5
 """The wait exceeds the limit by this much, so that the history surely covers the limit."""
+CONFIRMATION_S: Final = 2.0
+"""A service is given up only after it has failed for this long during the current wait. Old connections fail once."""
+MAX_LIMITS: Final = 3
+"""A wait ends after this many times the limit, even if no single service has failed throughout."""
+SAMPLED_KEYS: Final = 30
+"""Every key is read through some node. This many are read through every node, and updated."""
 
 
 def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
@@ -47,11 +58,16 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
         assisted=has_repair_hook or bool(declared.expected_exit_codes),
         durable=declared.durable,
         work_limit_s=None if convergent_mode(plan) is None else declared.convergence_timeout_s,
+        probed=not (plan.script and plan.script.operations),
     )
 
 
 def _is_up(status: Status | None) -> bool:
     return status is not None and status.role != UNAVAILABLE
+
+
+def _sample(services: Sequence[Service]) -> Sequence[Service]:
+    return services[:: max(1, ceil(len(services) / SAMPLED_KEYS))]
 
 
 class RecoveryWait:
@@ -65,118 +81,192 @@ class RecoveryWait:
         interpreter: Interpreter,
         mix: WorkloadMix,
     ) -> None:
-        self._terms = terms
-        self._world = world
-        self._monitor = monitor
-        self._interpreter = interpreter
-        self._mix = mix
-        self._nodes = [*plan.topology.client_nodes]
+        self._terms, self._world, self._monitor, self._interpreter = terms, world, monitor, interpreter
         self._call_timeout_s = plan.experiment.call_timeout
-        self.silences = Silences(self._nodes, durable=terms.durable)
-        self.unrecovered: dict[str, Silence] = {}
-        """The silences that the latest wait saw reach the limit."""
-        self._invocations: dict[int | str, Event] = {}
-        self._reads: dict[Key, Event] = {}
-        """The invocation of the last successful read of each key, oldest first."""
-        self._probes = count()
+        nodes, owners = plan.topology.client_nodes, {workload.name: workload.owns for workload in plan.workloads}
+        self._nodes = nodes
+        self.silences = Silences(nodes, terms, {node.name: node.role for node in plan.topology}, owners)
+        self.unrecovered: dict[Service, Silence] = {}
+        """The silences that a wait saw reach the limit, and that have not ended."""
+        self._probes = Probes(plan, world, recorder, interpreter, mix)
+        self._tried: set[Service] = set()
+        """Each kind of operation that was sent through each node before the faults."""
+        self._has_client_bug = False
         self._observe_polls()
         recorder.subscribe(self._observe)
+
+    async def before_faults(self, is_stopped: Callable[[], bool]) -> None:
+        """Tries each kind of operation through each node. That is repeated while some workload can update nothing."""
+        deadline_ns = self._world.now() + self._terms.limit_s * NS
+        self._probes.use_new_keys()
+        await self._try_everything(is_stopped)
+        if self._is_ready():
+            return
+        while not (self._is_ready() or is_stopped() or self._has_client_bug or self._world.now() > deadline_ns):
+            await self._try_everything(is_stopped)
+        await self._try_everything(is_stopped)  # some nodes were last asked before the system was ready
+
+    def _is_ready(self) -> bool:
+        updates = {each.kind for each in self._tried if each.kind is not None and not each.kind.read_only}
+        working = {kind.workload for kind in updates if self.silences.is_required(Service(kind=kind))}
+        return all(kind.workload in working for kind in updates)
+
+    async def _try_everything(self, is_stopped: Callable[[], bool]) -> None:
+        sent: set[Service] = set()
+        routes = [route for route in self._probes.routes if route.generator and self._probes.can_reach(route)]
+
+        def send_next(route: Route) -> None:
+            if kind := self._probes.send_new(route, lambda kind: Service(route.node, kind) not in sent):
+                sent.add(Service(route.node, kind))
+            else:
+                routes.remove(route)
+
+        async def probe() -> bool:
+            for route in [*routes]:
+                if await self._probes.prepare(route):
+                    send_next(route)
+            return bool(routes) and not is_stopped()
+
+        await wait_while(self._world, probe, self._terms.limit_s)
+        self._tried |= sent
 
     async def between_faults(self) -> bool:
         """Waits while the main phase goes on without a fault. Returns False if the limit has passed."""
         if not self._terms.assisted:  # an assisted system needs a hook or a restart, which come after the main phase
-            self._observe_polls()
-            await self._wait(first_probe_ns=PROBE_INTERVAL_NS)  # the load usually shows a recovery before any probe
+            since_ns = self.silences.quiet.since_ns or 0
+            await self._wait([*self._unproven(since_ns), *self._silent()], since_ns)
         return not self.unrecovered
 
-    @property
-    def _can_probe(self) -> bool:
-        """A probe is a copy of a read that has succeeded."""
-        return bool(self._reads)
+    async def accepts_writes(self, node: str, timeout_s: float) -> bool:
+        """Waits until the updates work that are required of a node, or of any node. Returns False on a timeout."""
+        now_ns = self._world.now()
+        updates = [each for each in self._unproven(now_ns) if each.kind and not each.kind.read_only]
+        remaining = await self._wait([each for each in updates if each.node in (None, node)], now_ns, timeout_s)
+        silent = self.silences.current()
+        return not any(each in silent and silent[each].until_ns > now_ns for each in remaining)
+
+    async def before_final_reads(self, timeout_s: float = inf) -> bool:
+        """Waits until each kind of operation and each node works. Returns False if some do not."""
+        self._probes.use_new_keys()
+        now_ns = self._world.now()
+        return not await self.without_load(lambda: self._wait(self._unproven(now_ns), now_ns, timeout_s))
+
+    async def after_final_reads(self, reads_began_ns: int) -> bool:
+        """Waits for the nodes and keys that the final reads missed. Returns True if that made a key readable."""
+
+        def is_unread(service: Service) -> bool:
+            return not self.silences.has_served(service, reads_began_ns) and self.silences.is_required(service)
+
+        silent = [each for each in self._silent() if each.kind is None and (each.key is None or is_unread(each))]
+        awaited = list(silent)
+        for node in self._nodes:
+            awaited += _sample([each for each in self._probes.key_reads(node) if is_unread(each)])
+        await self.without_load(lambda: self._wait(awaited, reads_began_ns, only_reads=True))
+        return not self.unrecovered and any(each.key and not each.node and not is_unread(each) for each in silent)
+
+    async def update_keys(self, *, only_failing: bool) -> bool:
+        """Updates the keys that the final reads have checked, or an even sample. Returns False if there are none.
+
+        If more final reads follow, `only_failing` spares all keys but those that the load failed to update."""
+        silent = self.silences.current()
+        updates = [each for each in self._probes.key_updates() if self.silences.is_required(each)]
+        if only_failing:
+            updates = [each for each in updates if each in silent and silent[each].errors]
+        if not updates or not self._terms.probed or self.unrecovered:
+            return False
+        await self.without_load(lambda: self._wait(_sample(updates), self._world.now()))
+        return True
+
+    async def ask_every_node(self) -> None:
+        """Sends a read to each node, and waits for the responses."""
+        await self.without_load(lambda: self._probe([CLUSTER], (), only_reads=True))
 
     @property
     def outage_since_ns(self) -> int | None:
-        """When the cluster stopped serving, if that has already lasted for the limit and a probe can confirm it."""
-        outage = self.unrecovered.get(CLUSTER)
-        return outage.since_ns if outage is not None and self._can_probe else None
+        """When the cluster stopped serving, if that has already lasted for the limit."""
+        return self.unrecovered[CLUSTER].since_ns if CLUSTER in self.unrecovered else None
 
-    async def after_final_reads(self) -> None:
-        """Waits for the nodes that are still silent, if a read or a status poll can show their recovery."""
-        self._observe_polls()
-        self.unrecovered = {}
-        can_ask = self._can_probe or not all(map(_is_up, self._monitor.view().values()))
-        if can_ask and self.silences.current():
-            await self.without_load(self._wait)
-
-    async def ask_every_node(self) -> None:
-        """Sends one probe to each node, and waits for the responses."""
-
-        async def ask() -> None:
-            self._probe([CLUSTER])
-
-        await self.without_load(ask)
-
-    async def without_load(self, work: Callable[[], Awaitable[None]]) -> None:
+    async def without_load(self, work: Callable[[], Awaitable[T]]) -> T:
         """Lets the clients execute probes during `work`, and nothing else."""
         paused = gen.load(0, None)  # a rate of 0, which keeps the interpreter running without operations
         idle = self._world.spawn(self._interpreter.run(paused), name="probes")
         try:
-            await self._world.sleep(POLL_INTERVAL_S)
-            await work()
+            await self._world.sleep(0.001)  # lets the interpreter start
+            result = await work()
             self._interpreter.stop()
             await idle
+            return result
         finally:
             idle.cancel()
 
-    async def _wait(self, *, first_probe_ns: int = 0) -> None:
-        """Probes the nodes that are silent now, until they all serve or one has reached the limit."""
-        began_ns = self._world.now()
-        next_probe_ns = began_ns + first_probe_ns
-        limit_s = self._terms.limit_s + MARGIN_S
-        while silent := self._silent_since(began_ns):
-            # A silence counts only if a request or a poll has failed during this wait too.
-            confirmed = {node: silence for node, silence in silent.items() if silence.until_ns >= began_ns}
-            self.unrecovered = {node: silence for node, silence in confirmed.items() if silence.length_s >= limit_s}
-            if self.unrecovered:
-                return
-            self._forget_unasked(silent, began_ns)
-            if self._world.now() >= next_probe_ns:
-                next_probe_ns = self._world.now() + PROBE_INTERVAL_NS
-                self._probe(silent)
-            await self._world.sleep(POLL_INTERVAL_S)
+    def _unproven(self, since_ns: int) -> list[Service]:
+        """Leaves out the kinds of operation that only the load has sent, because a probe may never draw them."""
+        kinds = {None, *(each.kind for each in self._tried)}
+        return [each for each in self.silences.unproven(since_ns) if each.kind in kinds]
+
+    def _silent(self) -> list[Service]:
+        """Returns the silent services that can be probed without overwriting anything."""
+        self._observe_polls()
+        kinds = {None, *(each.kind for each in self._tried)}
+        silent = [each for each in self.silences.current() if each.kind in kinds]
+        return [each for each in silent if each.key is None or (each.kind is None and self._probes.can_read(each.key))]
+
+    async def _wait(
+        self, services: Sequence[Service], since_ns: int, timeout_s: float = inf, *, only_reads: bool = False
+    ) -> list[Service]:
+        """Probes the services until each has answered a request sent since this time. Returns those that have not."""
+        began_ns = progress_ns = self._world.now()
+        remaining = list(dict.fromkeys(services))
+        damaged = self.silences.damaged_nodes(0, inf)
+        excused = {each for each in remaining if each.node in damaged}
+        call_timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
+
+        async def probe() -> bool:
+            nonlocal progress_ns
             self._observe_polls()
+            silent = self.silences.current()
+            confirmed = {each for each in silent if silent[each].until_ns >= began_ns + CONFIRMATION_S * NS}
+            failing_nodes = {each.node for each in confirmed}
+            for each in [*remaining]:
+                is_still_silent = each in silent and silent[each].since_ns <= began_ns
+                works = self.silences.has_served(each, since_ns) and not is_still_silent
+                if works or (each in excused and each.node in failing_nodes):
+                    remaining.remove(each)
+                    progress_ns = self._world.now()
+                elif each in silent:
+                    progress_ns = max(progress_ns, silent[each].until_ns)
+            limit_s = self._terms.limit_s + MARGIN_S
+            overdue = [each for each in remaining if each in confirmed and silent[each].length_s >= limit_s]
+            self.unrecovered = {each: silent[each] for each in (*self.unrecovered, *overdue) if each in silent}
+            # If nothing has succeeded or failed for two timeouts, no probe can be sent for what remains.
+            if (
+                confirmed & self.unrecovered.keys()
+                or not remaining
+                or self._world.now() > progress_ns + 2 * (call_timeout_s + 1) * NS
+            ):
+                return False
+            await self._probe(remaining, silent.keys() - excused, only_reads=only_reads)
+            return True
 
-    def _forget_unasked(self, silent: Mapping[str, Silence], began_ns: int) -> None:
-        """Stops waiting for a node on which no request has failed for two timeouts, because no client is asking it."""
-        timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
-        for node, silence in silent.items():
-            if self._world.now() > max(began_ns, silence.until_ns) + 2 * (timeout_s + 1) * NS:
-                self.silences.forget(node)
+        await wait_while(self._world, probe, min(timeout_s, MAX_LIMITS * self._terms.limit_s))
+        return remaining
 
-    def _silent_since(self, time_ns: int) -> dict[str, Silence]:
-        """Returns the current silences that had begun by `time_ns`.
-
-        Later ones are left out, because nodes that take turns to time out could prolong the wait forever."""
-        return {node: silence for node, silence in self.silences.current().items() if silence.since_ns <= time_ns}
-
-    def _probe(self, silent: Collection[str]) -> None:
-        """Sends a read to each silent node, or to all nodes if CLUSTER is silent.
-
-        The key changes, because one shard may be down while others work."""
-        if not self._can_probe:
-            return
-        newest_first = list(reversed(self._reads))
-        key = newest_first[next(self._probes) % len(newest_first)]
-        read = read_of(key, self._reads[key])
-        threads = self._mix.threads_of(read)
-        for position, node in enumerate(self._nodes):
-            if node in silent or CLUSTER in silent:
-                # Use a process of this node, because a guarantee may hold only within one connection. Processes are
-                # assigned to the nodes in turn.
-                free = self._interpreter.free_processes(threads)
-                process = next((each for each in free if each % len(self._nodes) == position), None)
-                if process is not None:
-                    self._interpreter.interject(msgspec.structs.replace(read, node=node, process=process))
+    async def _probe(self, services: Sequence[Service], silent: Collection[Service], *, only_reads: bool) -> None:
+        """Sends one probe on each free route that leads to one of the services."""
+        # Other nodes, operations and keys are tried too, which tells the failure of a part from that of the whole.
+        on_any_node = (each._replace(node=None) for each in services)
+        services = list(dict.fromkeys([*services, *(each for each in on_any_node if each in silent)]))
+        for route in sorted(self._probes.routes, key=lambda route: route.sent):
+            reached = [
+                each
+                for each in services
+                if each.node in (None, route.node) and self.silences.workload_of(each) in (None, route.workload)
+            ]
+            if not reached or not await self._probes.prepare(route):
+                continue
+            wholes = [each for each in (Service(route.node), Service(kind=reached[0].kind)) if each in silent]
+            if due := [each for each in reached if each.key is None or not self._probes.is_in_flight(each)]:
+                self._probes.send(route, list(dict.fromkeys([*due, *wholes])), only_reads=only_reads)
 
     def _observe_polls(self) -> None:
         for node, sample in self._monitor.samples.items():
@@ -184,14 +274,5 @@ class RecoveryWait:
 
     def _observe(self, event: Event) -> None:
         self.silences.observe(event)
-        if event.process == NEMESIS:
-            return
-        if event.type is EventType.INVOKE:
-            self._invocations[event.process] = event
-            return
-        invoke = self._invocations.pop(event.process, event)
-        is_read = is_read_only(invoke.f, invoke.value, invoke.read) and invoke.f != "catch-up"  # that replays a watch
-        if event.type is EventType.OK and is_read:
-            for key in read_keys(invoke):
-                self._reads.pop(key, None)  # so that the key moves to the end
-                self._reads[key] = invoke
+        if event.probe and error_code(event.error) == CLIENT_BUG:  # waiting cannot cure that
+            self._has_client_bug = True

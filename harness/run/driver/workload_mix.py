@@ -11,13 +11,14 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from string import digits
 from typing import Final
 
 from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.plugins import generator as gen
-from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation
+from raftstorm.harness.plugins.client import Client, ClientFactory, Completion, Invocation, keys_of
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
@@ -30,6 +31,13 @@ from raftstorm.harness.world import World
 
 EXTRA_CLIENT_OFFSET: Final = 1_000_000
 """Offsets the numbers of a process's clients for other workloads. They name sessions, so they must be unique."""
+FIRST_PROBE_KEY: Final = 1_000_000
+"""The keys of probes have numbers from this one on, far above those of the load."""
+
+
+def is_probe_key(key: str | None) -> bool:
+    number = (key or "").removeprefix((key or "").rstrip(digits))
+    return int(number or 0) >= FIRST_PROBE_KEY
 
 
 class WorkloadMix:
@@ -79,8 +87,19 @@ class WorkloadMix:
             return generator
         return Rereads(gen.lift(generator), processes, self._options.call_timeout_s, Traffic())
 
+    def probes(self, name: str, first_key: int) -> Generator | None:
+        """Returns a workload's operations for one process on keys from this number on, or None if it cannot do that."""
+        workload = next(workload for workload in self._workloads if workload.name == name)
+        if self._scripted:
+            return None
+        generator = gen.lift(workload.generator(replace(self._options, keys=1, first_key=first_key), 1))
+        step = generator.next(gen.Context(0, free=1, all=1, processes=(0,), concurrency=1, rng=gen.Rng(0, 0)))
+        keys = keys_of(step[0].f, step[0].key, step[0].value) if isinstance(step, tuple) else ()
+        return generator if any(str(key).endswith(str(first_key)) for key in keys) else None
+
     def final(self, seconds: float, keys: Sequence[str]) -> Generator:
         """Returns the generator for the final reads of `keys`, which are ordered oldest first."""
+        keys = sorted(keys, key=is_probe_key, reverse=True)  # the load's newest keys get the most reads
         generators = [workload.final_generator(self._options, self._per_workload, keys) for workload in self._workloads]
         return self.combine(seconds, dict(enumerate(generators)))
 
@@ -95,7 +114,11 @@ class WorkloadMix:
     def threads_of(self, invocation: Invocation) -> range:
         """Returns the threads of the workload that owns an operation."""
         index = self.owner(invocation)
-        return range(0) if index is None else range(index * self._per_workload, (index + 1) * self._per_workload)
+        return range(0) if index is None else self.threads(self._workloads[index].name)
+
+    def threads(self, workload: str) -> range:
+        index = [each.name for each in self._workloads].index(workload)
+        return range(index * self._per_workload, (index + 1) * self._per_workload)
 
     def drains_in_steps(self, index: int) -> bool:
         return getattr(self._workloads[index], "drains_in_steps", False)

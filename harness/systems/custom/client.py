@@ -108,7 +108,7 @@ class Client:
 
         A string is run by `sh`; pass a list if the image has no shell. Without a compose file, the command runs on the
         node. `node` is one of `nodes` or its name, and defaults to this client's. Raises CommandFailed if the exit code
-        is not zero."""
+        is not zero. The variable `PID` has the server's pid, which is never 1."""
         if isinstance(node, str) and node not in self._nodes:
             raise ValueError(f"there is no node {node!r}: choose from {', '.join(self._nodes)}")
         target = self._nodes[node] if isinstance(node, str) else node or self.node

@@ -101,21 +101,32 @@ class ClientSession:
         self._node = node
         self._timeout_s = timeout_s
         self._connection: _Connection | None = None
+        self._last_caller: Any = None
+        """The client that made the last call. An error closes its connection."""
 
     @property
     def redirected_to(self) -> tuple[str, int] | None:
         """The address that the last call resolved. Several addresses mean discovery, which reveals no target."""
-        resolved = getattr(self._connection and self._connection.client, "_resolved", ())
+        resolved = getattr(self._last_caller, "_resolved", ())
         return next(iter(resolved)) if len(resolved) == 1 else None
+
+    @property
+    def resolved_service(self) -> str | None:
+        """The name of the node at `redirected_to`."""
+        if (address := self.redirected_to) is None:
+            return None
+        hosts = (host for (host, _), target in self._node.routes.items() if target == address)
+        return next((host for host in hosts if host in self._errors.nodes), None)
 
     async def call(self, method: str, /, *arguments: Any, **keywords: Any) -> Any:
         """Calls a method of the client. Raises Definite, Indefinite, or the client's programming error."""
 
         def invoke(client: Any) -> Any:
-            client._resolved = frozenset()
+            client._resolved, self._last_caller = frozenset(), client
             result = getattr(client, method)(*arguments, **keywords)
             return list(result) if isinstance(result, Iterator) else result  # a lazy result may block
 
+        self._last_caller = None
         return await self._call(method, invoke)
 
     async def _call(self, method: str, invoke: Callable[[Any], Any]) -> Any:

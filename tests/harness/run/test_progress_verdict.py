@@ -50,7 +50,8 @@ def check(jobs, *others, end=25, finished=True, limit_s=10, settings=(), polls=(
 
 
 def outcome(progress, has_crashed=False):
-    result = progress.result(has_crashed=has_crashed)
+    if (result := progress.result(has_crashed=has_crashed)) is None:
+        return "valid", ""
     texts = [*(anomaly.text for anomaly in result.anomalies), result.reason, *result.details.get("warnings", ())]
     return result.verdict, " ".join(filter(None, texts))
 
@@ -132,7 +133,7 @@ def test_a_crash_makes_a_stall_inconclusive():
 def test_final_reads_count_only_if_waiting_could_not_have_changed_them(jobs, finished, count):
     history = check(jobs, read(26, 7, key="register"), finished=finished).settled_recording().history
     last_reads = {(op.key, op.invoke.final) for op in history.operations if op.invoke.time > 21 * NS}
-    assert last_reads == ({("s", True), ("register", True)} if count else {("s", False)})
+    assert last_reads == ({("s", count), ("register", True)} if finished else {("s", False)})
     assert sum(op.f == "add" for op in history.operations) == len(jobs)
 
 
@@ -167,6 +168,32 @@ def test_a_replica_that_stays_behind_is_stalled():
 def test_a_replica_is_not_stalled_across_a_fault_or_in_a_sharded_system():
     assert check({}, kill(10, 12), polls=polls_with_a_stuck_follower()).result(has_crashed=False) is None
     assert check({}, polls=polls_with_a_stuck_follower(groups={})).result(has_crashed=False) is None
+
+
+def polls_of(status):
+    return [{"node": node, "time": at * NS, **status(node, at)} for at in range(100) for node in ("n1", "n2")]
+
+
+def test_a_former_leader_is_not_stalled_if_only_leaders_report_an_index():
+    def status(node, second):
+        return {"role": "leader", "applied": 10 * second} if (node == "n1") == (second < 5) else {"role": "follower"}
+
+    assert check({}, kill(4, 6), polls=polls_of(status)).result(has_crashed=False) is None
+
+
+def test_a_replica_is_stalled_although_its_leader_is_idle():
+    def status(node, second):
+        if node == "n1":
+            return {"role": "leader", "applied": 50 * min(second, 20)}
+        return {"role": "follower", "applied": 50 * min(second, 3) + (second >= 21)}
+
+    assert "849 entries behind" in outcome(check({}, kill(4, 20), polls=polls_of(status)))[1]
+
+
+def test_overload_at_another_time_excuses_no_stall():
+    delay = SchedulingDelay(max_s=5, by_second=[(100, 5)])
+    assert outcome(check(STUCK, delay=delay))[0] == "invalid"
+    assert outcome(check(STUCK, delay=SchedulingDelay(max_s=9, by_second=[(15, 9)])))[0] == "unknown"
 
 
 def test_a_later_fault_does_not_hide_a_stalled_replica():

@@ -13,7 +13,7 @@ flights, lock, bug = {}, threading.Lock(), sys.argv[2]
 checked, raced = {}, threading.Event()
 def book(flight, seat, passenger):
     seats = flights.setdefault(flight, {})
-    if bug == "race" and seat not in seats:
+    if bug == "race" and seat not in seats and flight == "custom0":  # a probe has no rival to wait for
         # The gap between check and write stays open until a rival is in it, whatever the machine's timing.
         if checked.setdefault((flight, seat), passenger) != passenger:
             raced.set()

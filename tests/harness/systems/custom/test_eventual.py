@@ -48,7 +48,7 @@ def test_every_workload_waits_until_the_nodes_agree():
 
 def test_nodes_that_never_converge_are_named():
     _, verdict = run(workload="set", final_restart=True, param={"repairs": False, "convergence_timeout_s": 0.5})
-    anomaly = next(each for each in verdict["anomalies"] if each["kind"] == "diverged")
+    anomaly = next(each for each in verdict["anomalies"] if each["kind"] == "diverged" and each["key"] == "set0")
     assert float(anomaly["text"].split()[0]) >= 0.5
     assert all(f"{node} lacked" in anomaly["text"] for node in ("n1", "n2", "n3"))
     assert not any("agreed" in sentence for sentence in verdict["tested"])

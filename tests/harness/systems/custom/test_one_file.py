@@ -76,8 +76,9 @@ def test_a_correct_server_is_valid_and_every_key_is_read_back(monkeypatch):
     assert any(op.f == "lookup" and op.completion.value is None for op in history.operations), "null stays null"
     booked = [op for op in history.operations if op.f == "book"]
     assert len({(op.key, op.invoke.value["passenger"]) for op in booked}) == len(booked)
-    readers = {op.process for op in history.operations if op.f == "lookup"}
-    assert readers.isdisjoint(op.process for op in booked), "a blocked read must not hold up all updates"
+    readers = {op.process for op in history.operations if op.f == "lookup" and not op.invoke.probe}
+    writers = {op.process for op in booked if not op.invoke.probe}
+    assert readers.isdisjoint(writers), "a blocked read must not hold up all updates"
     only_lookups = History([event for event in history.events if event.f != "manifest" or event.key != "custom0"])
     assert unread_writes(only_lookups) == {"custom0": sum(op.key == "custom0" for op in booked)}
 

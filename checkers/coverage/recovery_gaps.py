@@ -1,0 +1,126 @@
+"""Says whether a run has shown that its system works again. invariants/final_recovery.py reports proven failures.
+
+Between the two lie the gaps: something failed for less than the limit, failed with an excuse, was never tried again,
+or works only for a share of its requests.
+"""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.silences import CLIENT_BUG, TIMEOUTS, Kind, Service, Silence, Silences, error_code
+from raftstorm.checkers.coverage.gaps import CoverageNote
+from raftstorm.checkers.coverage.run_outline import RunOutline
+from raftstorm.checkers.events import FINAL_RESTART, Event
+from raftstorm.checkers.history import History
+from raftstorm.checkers.invariants.final_recovery import describe_outage, name_kinds, outages
+from raftstorm.checkers.invariants.outages import is_served, is_write
+from raftstorm.checkers.operations.operation import is_answer
+from raftstorm.checkers.verdict import Gap
+
+UNRECOVERED: Final = "unrecovered-node"
+MIN_UNPROBED_S: Final = 10.0
+"""Without probes, an operation's last attempt may well have followed a fault closely. It must have failed this long."""
+MIN_ERRORS: Final = 5
+MIN_ERROR_SHARE: Final = 0.05
+
+
+def assess_recovery(recording: Recording, run: RunOutline, silences: Silences) -> Iterator[CoverageNote]:
+    if run.final_reads_ns is None:  # the verdict is unknown already
+        return
+    yield from _never_worked(recording.history, silences)
+    yield from _unrecovered(recording, run, silences, run.final_reads_ns)
+    if not silences.is_any_overdue:
+        yield from _lasting_errors(recording.history, run, silences)
+
+
+def _never_worked(history: History, silences: Silences) -> Iterator[Gap]:
+    """Quotes the error of a workload none of whose updates was ever served."""
+    updates = defaultdict(list)
+    for op in filter(is_write, history.operations):
+        updates[silences.kind(op.invoke).workload].append(op)
+    for workload, own in updates.items():
+        errors = Counter(op.completion.error for op in own if op.completion and op.invoke.probe)
+        if errors and not any(map(is_served, own)):
+            text = f"No update of the workload {workload} ever succeeded: {errors.most_common(1)[0][0]}."
+            yield Gap("outage", text, harmless=False)
+
+
+def _unrecovered(recording: Recording, run: RunOutline, silences: Silences, since_ns: int) -> Iterator[CoverageNote]:
+    """Reports the services that have answered nothing since the last round of probes and reads began."""
+
+    def has_failed(service: Service, silence: Silence) -> bool:
+        if silences.has_served(service, since_ns):
+            return False
+        if run.recovery is None:  # releases before 0.7 tried nothing but a final read through each node
+            return service in map(Service, run.client_nodes) and silence.until_ns >= since_ns
+        if service.key is None:
+            return silence.until_ns >= since_ns or silence.length_s >= MIN_UNPROBED_S
+        # Only a sample of the keys is updated, or read through every node.
+        return silence.until_ns >= since_ns and service == Service(key=service.key)
+
+    failed = {service: silence for service, silence in silences.current().items() if has_failed(service, silence)}
+    for outage in outages(failed, failed):
+        text, node = describe_outage(outage, recording.statuses), outage.service.node
+        text = text if node else text[0].upper() + text[1:]
+        if excuse := silences.excuse(outage.service):
+            yield Gap(UNRECOVERED, f"{text}. That is no anomaly, because {excuse}.", harmless=bool(node), count=1)
+        elif not silences.is_any_overdue:
+            advice = f"Replay it to see whether {node or 'the system'} is stuck or only slow."
+            yield Gap(UNRECOVERED, f"{text}. The run ended before the recovery limit. {advice}", False, count=1)
+    if failed or silences.is_any_overdue or run.recovery is None or not run.recovery.probed:
+        return
+    if untried := name_kinds(each for each in silences.unproven(silences.quiet.since_ns or 0) if each.node is None):
+        yield Gap("untried-operations", f"No {untried} succeeded after the last fault, and no probe could send one.")
+    elif silences.quiet.since_ns and not silences.was_overdue:
+        yield "Every operation worked again after the faults."
+
+
+def _lasting_errors(history: History, run: RunOutline, silences: Silences) -> Iterator[Gap]:
+    """Warns about an error that first came after a fault, and that a share of the requests kept getting after them."""
+    faults = [event for event in history.nemesis if event.fault is not None or event.f == FINAL_RESTART]
+    if not faults:
+        return
+    ignored = {error_code(event.error) for event in history.events if run.main[0] <= event.time < faults[0].time}
+    ignored |= {CLIENT_BUG, *(TIMEOUTS if run.has_short_timeout or run.overloaded else ())}
+    restart = [event.time for event in faults if event.f == FINAL_RESTART]
+    ends_ns = [event.time for event in faults if event.fault is not None]
+    periods = [(ends_ns[-1], min(restart, default=history.events[-1].time))] if ends_ns else []
+    if restart:
+        periods.append((restart[-1], history.events[-1].time))
+    for begin_ns, end_ns in periods:
+        for kind, responses in _responses_after_recovery(history, silences, begin_ns, end_ns).items():
+            errors = [each for each in responses if not is_answer(each) and error_code(each.error) not in ignored]
+            is_frequent = len(errors) >= max(MIN_ERRORS, MIN_ERROR_SHARE * len(responses))
+            if is_frequent and errors[-1].index >= responses[len(responses) * 3 // 4].index:
+                error = Counter(each.error for each in errors).most_common(1)[0][0]
+                yield Gap(
+                    "lasting-errors",
+                    f"After {begin_ns / 1e9:.1f} s, when no fault was active, {len(errors):,} of {len(responses):,} "
+                    f"{name_kinds([Service(kind=kind)])} requests still failed with an error that began with the "
+                    f"faults: {error}.",
+                    count=len(errors),
+                )
+                return
+
+
+def _responses_after_recovery(
+    history: History, silences: Silences, begin_ns: int, end_ns: int
+) -> dict[Kind, Sequence[Event]]:
+    """Returns the period's responses, from the first answer of each node on. A broken connection may fail once."""
+    connected = {op.process for op in history.operations if op.invoke.time <= begin_ns}
+    recovered: set[Service] = set()
+    responses = defaultdict(list)
+    for op in history.operations:
+        if op.completion is not None and begin_ns < op.invoke.time <= end_ns:
+            kind = silences.kind(op.invoke)
+            if is_served(op):
+                recovered.add(Service(op.node, kind))
+            is_standby = silences.is_standby_error(kind, error_code(op.completion.error))
+            if Service(op.node, kind) in recovered and op.process not in connected and not is_standby:
+                responses[kind].append(op.completion)
+            connected.discard(op.process)
+    return dict(responses)

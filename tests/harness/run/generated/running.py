@@ -1,0 +1,124 @@
+"""Drives the real coordinator against a fake system in virtual time, and checks the run as a stored one."""
+
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from types import SimpleNamespace
+from unittest.mock import DEFAULT, patch
+
+import msgspec
+
+from raftstorm.checkers.history import History
+from raftstorm.harness import plugins
+from raftstorm.harness.nemesis.commands import load_kinds
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node.capabilities import Capabilities
+from raftstorm.harness.plugins.topology import Topology, TopologyNode
+from raftstorm.harness.run.checking import stored_run
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.coordinator import Coordinator, Environment, wait_leader
+from raftstorm.harness.run.driver.recorder import MemoryRecorder
+from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.schedules import Bounds, read_script
+from raftstorm.harness.world.virtual import VirtualWorld
+from raftstorm.results.storage.store import RunFolder
+from tests.harness.run.generated.system import System
+from tests.workloads.memory_system import PORT, NoControl
+
+
+@dataclass
+class Outcome:
+    system: System
+    run: dict
+    history: History
+    verdict: dict
+
+
+def run_case(case, system_class=System, *, explain=False, **options):
+    """With `explain`, the verdict has its causes."""
+    explainer = stored_run._explain if explain else lambda stored, results, verdict: verdict
+    world = VirtualWorld(case.seed)
+    system = system_class(case, world)
+    with TemporaryDirectory() as directory:
+        folder = RunFolder(Path(directory))
+        plan = _plan(case, system, folder.path / "schedule.toml", options)
+        run = world.run(_record(case, plan, world, folder))
+        with (
+            patch.multiple(stored_run, _save=DEFAULT, _explain=explainer),
+            patch.object(Experiment, "select_system", return_value=system),
+        ):
+            verdict = stored_run.check_run(folder, run=run, jobs=1)
+        return Outcome(system, run, folder.history(), verdict)
+
+
+def _plan(case, system, schedule, options):
+    condition = "begin_when = {all_nodes = true, writes = 2, timeout = 5}\n" if case.waits else ""
+    table = '[[fault]]\nat = {0.at_s}\nfor = {0.for_s}\nkind = "{0.kind}"\nnodes = ["{0.node}"]\n'
+    pause = f"[[load]]\nat = {case.faults[0].at_s + 0.9}\nper_second = 0\n" if case.pauses_load else ""
+    schedule.write_text("".join(table.format(fault) + condition for fault in case.faults) + pause)
+    script = read_script(str(schedule), Bounds(tuple(case.roles), 1000))
+    defaults = {
+        "seed": case.seed,
+        "cluster": "local",
+        "workload": case.workloads,
+        "nemesis": script.kinds,
+        "schedule": schedule.name,
+        "time_limit": 150 if case.waits else case.faults[-1].at_s + 3,
+        "rate": 20 * len(case.workloads),
+        "keys": 2,
+        "ops_per_key": 60,
+        "concurrency": str(case.concurrency),
+        "read_mode": "eventual" if "eventual" in system.read_modes else None,
+        "final_restart": case.final_restart,
+    }
+    return Plan(
+        experiment=Experiment(**defaults | options),
+        backend=SimpleNamespace(simulated=False),
+        system=system,
+        topology=Topology(TopologyNode(node, role, role == "server") for node, role in case.roles.items()),
+        workloads=[plugins.load("workload", name) for name in case.workloads],
+        kinds=load_kinds(script.kinds),
+        limitations={},
+        faulty_disks=False,
+        script=script,
+    )
+
+
+async def _record(case, plan, world, folder):
+    """Does what the runner of real nodes does around the coordinator, and returns run.json."""
+    system, phases, polls = plan.system, [], []
+
+    @contextmanager
+    def phase(name, seconds=None):
+        phases.append({"name": name, "begin": world.now()})
+        yield
+        phases[-1]["end"] = world.now()
+
+    nodes = [Node(name, name, PORT, f"{name}:7000", NoControl()) for name in case.roles]
+    monitor = Monitor(world, system, nodes, polls.append, wall_base_ns=0, topology=plan.topology)
+    monitor.start()
+    world.spawn(system.work(), name="worker")
+    await wait_leader(world, monitor, 1)
+    recorder = MemoryRecorder(world.now)
+    recorder.subscribe(monitor.leadership.observe)
+    capabilities = Capabilities(processes=system, disks=getattr(system, "disks", None))
+    coordinator = Coordinator(plan, Environment(world, system, nodes, capabilities), monitor, recorder, phase)
+    if case.interrupted_s is not None:
+        world.call_at(world.now() + round(case.interrupted_s * 1e9), coordinator.stop)
+    await coordinator.run()
+    folder.history_path.write_bytes(b"".join(recorder.lines))
+    folder.status_path.write_bytes(b"".join(polls))
+    run = {
+        "options": plan.experiment.stored_options(),
+        "topology": list(plan.topology),
+        "nodes": [{"name": name} for name in case.roles],
+        "phases": phases,
+        "steps": list(coordinator.steps.values()),
+        "recovery": coordinator.recovery_terms,
+        "interrupted": coordinator.interrupted,
+        "run_seconds": world.now() / 1e9,
+        "evidence": {},
+    }
+    return msgspec.json.decode(msgspec.json.encode(run))

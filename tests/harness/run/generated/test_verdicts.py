@@ -1,0 +1,186 @@
+"""Whole runs of fake systems get the verdict that is true of them."""
+
+from dataclasses import replace
+from math import inf
+from random import Random
+
+import pytest
+
+from raftstorm.harness import plugins
+from raftstorm.harness.plugins.node.capabilities import Evidence
+from raftstorm.harness.plugins.system import Definite, Refused
+from raftstorm.results.views.summary import summary
+from tests.harness.run.generated.cases import Case, Fault, Misbehaviour, draw
+from tests.harness.run.generated.oracle import mistake
+from tests.harness.run.generated.running import run_case
+from tests.harness.run.generated.system import Session, System
+from tests.workloads.memory_system import MemorySession, MemorySystem, make_nodes
+
+HEALTHY = Case(1, "symmetric", ("register",), (Fault("kill", "n1", 4, 1),))
+READ_ONLY = Misbehaviour("fail", ("write", "cas"), None, "all", 0, "never")
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param(range(8), id="quick"),
+        pytest.param(range(8, 50), id="more", marks=pytest.mark.heavy),
+        pytest.param(range(50, 2000), id="all", marks=pytest.mark.slow),
+    ],
+)
+def test_generated_cases(seeds):
+    assert [(case, text) for case in map(draw, seeds) if (text := mistake(case, run_case(case)))] == []
+
+
+def gaps(verdict):
+    return {gap["kind"]: gap["text"] for gap in verdict["gaps"]}
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("changes", "kind", "words"),
+    [
+        ({}, "no-recovery", "the cluster served no register cas or write in the 20 s after 5."),
+        ({"after": 1}, "no-recovery", "the cluster served no register write"),
+        ({"node": "n1"}, "stuck-node", "n1 served no register "),
+        ({"keys": "one old"}, "no-recovery", "the cluster could not update r"),
+        ({"methods": ("read",), "keys": "one old"}, "no-recovery", "could not read the acknowledged data of r"),
+        ({"methods": ("read",), "keys": "old", "node": "n1"}, "stuck-node", "n1 could not read the acknowledged data"),
+    ],
+)
+def test_the_anomaly_says_what_stopped_working(changes, kind, words):
+    [anomaly] = run_case(replace(HEALTHY, misbehaviour=replace(READ_ONLY, **changes))).verdict["anomalies"]
+    assert anomaly["kind"] == kind
+    assert words in anomaly["text"]
+    assert "internal: 500" in anomaly["text"]
+
+
+def test_reads_do_not_hide_the_gap_in_writes():
+    verdict = run_case(replace(HEALTHY, misbehaviour=replace(READ_ONLY, ends="in time")), time_limit=12).verdict
+    assert verdict["verdict"] == "valid"
+    assert "of writes served, longest gap 5." in " ".join(summary(verdict).split())
+
+
+@pytest.mark.heavy
+def test_the_main_phase_waits_for_writes_or_quotes_their_error():
+    late = run_case(replace(HEALTHY, ready_s=10))
+    assert (late.verdict["verdict"], late.run["phases"][0]["begin"] // 10**9) == ("valid", 10)
+    never = run_case(replace(HEALTHY, ready_s=inf)).verdict
+    assert never["verdict"] == "unknown"
+    assert any("ever succeeded: not-ready: no volumes yet" in gap["text"] for gap in never["gaps"])
+
+
+def test_probes_overwrite_no_key_before_its_last_final_read():
+    history = run_case(HEALTHY).history
+    restart = history.nemesis[-1].index
+    load_keys = {op.key for op in history.operations if not op.invoke.probe and op.f == "write"}
+    updates = [op for op in history.operations if op.invoke.probe and op.f != "read" and op.key in load_keys]
+    assert {op.key for op in updates} == load_keys
+    for update in updates:
+        reads = [op for op in history.operations if (op.key, op.f, op.outcome) == (update.key, "read", "ok")]
+        assert any(restart < op.invoked and op.returned < update.invoked for op in reads)
+
+
+def system_whose_writes(raise_error):
+    """After the first fault, `raise_error` is called before each write."""
+
+    class Changed(Session):
+        async def write(self, key, value):
+            if self.system.starts:
+                raise_error(self.system)
+            return await super().write(key, value)
+
+    class ChangedSystem(System):
+        def connect(self, world, node, *, timeout_s, session):
+            return Changed(self, node.name, timeout_s, session)
+
+    return ChangedSystem
+
+
+@pytest.mark.heavy
+def test_a_refusal_is_an_answer():
+    def refuse(system):
+        raise Refused("sold-out")
+
+    assert run_case(HEALTHY, system_whose_writes(refuse), time_limit=30).verdict["verdict"] == "valid"
+
+
+@pytest.mark.heavy
+def test_errors_that_go_on_for_a_share_of_the_requests_get_a_warning():
+    rng = Random(1)
+
+    def fail_sometimes(system):
+        if rng.random() < 0.3:
+            raise Definite("pool-exhausted")
+
+    verdict = run_case(HEALTHY, system_whose_writes(fail_sometimes), time_limit=15).verdict
+    assert verdict["verdict"] == "valid"
+    assert gaps(verdict)["lasting-errors"].endswith("pool-exhausted.")
+    assert gaps(run_case(HEALTHY, time_limit=15).verdict) == {}
+
+
+@pytest.mark.heavy
+def test_a_backlog_does_not_hide_the_loss_of_other_keys():
+    class Slow(System):
+        async def work(self):
+            while True:
+                await self.world.sleep(2)
+                if self.jobs:
+                    elements, element = self.jobs.popleft()
+                    elements.append(element)
+
+    case = replace(HEALTHY, shape="workers", workloads=("set", "register"))
+    assert run_case(case, Slow).verdict["verdict"] == "unknown"
+    assert run_case(replace(case, misbehaviour=replace(READ_ONLY, how="no effect")), Slow).verdict["anomalies"]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("misbehaviour", "accepted"), [(None, True), (replace(READ_ONLY, node="n1"), False)])
+def test_the_repair_of_a_disk_learns_whether_its_server_accepts_writes(misbehaviour, accepted):
+    class Disks:
+        accepts_writes = None
+
+        async def verify_healed(self):
+            return Evidence(effective=True)
+
+    class Repairing(System):
+        disks, answers = Disks(), ()
+
+        async def restart(self, names, **_):
+            evidence = await super().restart(names)
+            self.answers += (await self.disks.accepts_writes("n1", 5),)
+            return evidence
+
+    case = replace(HEALTHY, misbehaviour=misbehaviour, final_restart=False)
+    assert run_case(case, Repairing).system.answers[0] == accepted
+
+
+class AnyWorkload(System):
+    """Serves every built-in workload, and refuses all updates while it misbehaves."""
+
+    omitted_operations = ()
+
+    def __init__(self, case, world):
+        super().__init__(case, world)
+        self.memory = MemorySystem(world, make_nodes(3))
+
+    def connect(self, world, node, *, timeout_s, session):
+        client = self.memory.connect(world, node, timeout_s=timeout_s, session=session)
+
+        async def call(request):
+            if self.is_in_state("fail") and request["op"] not in ("read", "watch"):
+                raise Definite("read-only")
+            return await MemorySession._call(client, request)
+
+        client._call = call
+        return client
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("workload", plugins.names("workload"))
+def test_every_workload_is_probed_without_disturbing_its_checkers(workload):
+    case = replace(HEALTHY, workloads=(workload,))
+    healthy = run_case(case, AnyWorkload).verdict
+    assert (healthy["anomalies"], gaps(healthy).keys() - {"leases: lease-expiry"}) == ([], set())
+    read_only = run_case(replace(case, misbehaviour=replace(READ_ONLY, after=1)), AnyWorkload).verdict
+    assert [anomaly["kind"] for anomaly in read_only["anomalies"]] == ["no-recovery"]
