@@ -74,6 +74,7 @@ class ProgressWait:
         """When to stop waiting for the first completed work. Some systems show no work during the main phase."""
         self._handled_fault_end_ns: int | None = None
         """The end of the last fault for which step 3 has run. It runs only once after each fault."""
+        self._last_poll_ns = -1
         self._probes = count()
         self._fresh_elements = count(FIRST_FRESH_ELEMENT)
         self._latest_key: Key = None
@@ -110,7 +111,10 @@ class ProgressWait:
     def _observe_polls(self) -> None:
         if self._monitor.leadership.group_statuses():  # the indexes of different groups cannot be compared
             return
-        for node, sample in self._monitor.samples.items():
+        # The check sees each poll once and in order, and must find the same stalls.
+        new = [(node, sample) for node, sample in self._monitor.samples.items() if sample.time > self._last_poll_ns]
+        for node, sample in sorted(new, key=lambda poll: poll[1].time):
+            self._last_poll_ns = sample.time
             role, applied = (sample.status.role, sample.status.applied) if sample.status else (None, 0)
             self.lag.observe_poll(node, sample.time, role, applied)
 
