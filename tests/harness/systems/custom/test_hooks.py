@@ -52,7 +52,8 @@ def test_a_failing_hook_stops_the_start(tmp_path):
 @pytest.mark.processes
 def test_a_hook_that_fails_after_a_fault_is_not_a_finding(tmp_path):
     # The server keeps its data in memory, so a kill would really lose any write.
-    never_writes = "DictionaryClient.write = lambda self, key, value: self.server.unsupported()"
+    never_writes = "from raftstorm.client import Refused\n"
+    never_writes += "def no(self, key, value): raise Refused('no')\nDictionaryClient.write = no"
     write_system(tmp_path, client=f"{never_writes}; once = [1]; DictionaryClient.after_start = lambda self: once.pop()")
     code, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), "--time-limit=1000")
     assert (code, checker(verdict, "server-exits")["verdict"]) == (2, "valid")
