@@ -408,6 +408,7 @@ def check_stops(verdict, run):
     faults = [fault for fault in run.faults.values() if admits_faults or not fault.was_misrecorded]
     for exited in run.exits:
         is_reported = re.search(rf"\b{re.escape(exited['node'])} (?:exited|was terminated)", json.dumps(result))
+        is_reported = is_reported or run.follows_accident(exited)
         if not is_reported and not any(fault.may_have_stopped(exited) for fault in faults):
             yield f"{exited['node']} stopped at {exited['time'] / S:.1f} s, without a fault or a report"
 
