@@ -135,7 +135,9 @@ class SessionClient:
         min_index = self._highest_index if invocation.read == SEQUENTIAL else None
         try:
             if node.name not in self._sessions:
-                self._connect(node, needs_own_name=invocation.node is not None and not kind.read_only)
+                self._connect(
+                    node, needs_own_name=invocation.node not in (None, self._nodes[0].name) and not kind.read_only
+                )
             response = await self._call(self._sessions[node.name], invocation, min_index or 0)
         except (Definite, Indefinite) as error:
             failure = self._handle_error(error, node, kind)

@@ -212,9 +212,10 @@ class Silences:
         if service.node is not None:
             damaged &= {service.node}
         elif service.key is None and self._terms.durable and not self.is_sharded:
-            servers = {node for node in self._nodes if Service(node, service.kind) in self._worked}
+            kinds = [service.kind] if service.kind else self._kinds
+            servers = [{node for node in self._nodes if Service(node, kind) in self._worked} for kind in kinds]
             roles = [{node for node in self._roles if self._roles[node] == role} for role in self._roles.values()]
-            if all(2 * len(damaged & nodes) < len(nodes) for nodes in [servers, *roles] if nodes):
+            if all(2 * len(damaged & nodes) < len(nodes) for nodes in [*servers, *roles] if nodes):
                 return None  # the intact nodes are a majority everywhere
         return f"a fault may have destroyed data on {', '.join(sorted(damaged))}" if damaged else None
 

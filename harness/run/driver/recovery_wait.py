@@ -28,7 +28,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.probes import Probes, Route
-from raftstorm.harness.run.driver.progress_wait import wait_while
+from raftstorm.harness.run.driver.progress_wait import MIN_POLL_INTERVAL_S, wait_while
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
@@ -40,6 +40,8 @@ MARGIN_S: Final = 0.5
 """The wait exceeds the limit by this much, so that the history surely covers the limit."""
 CONFIRMATION_S: Final = 2.0
 """A service is given up only after it has failed for this long during the current wait. Old connections fail once."""
+READY_ROUNDS: Final = 3
+"""One success is too little: the first write may start a set-up, such as creating shards, that blocks later ones."""
 MAX_LIMITS: Final = 3
 """A wait ends after this many times the limit, even if no single service has failed throughout."""
 SAMPLED_KEYS: Final = 30
@@ -96,20 +98,19 @@ class RecoveryWait:
         recorder.subscribe(self._observe)
 
     async def before_faults(self, is_stopped: Callable[[], bool]) -> None:
-        """Tries each kind of operation through each node. That is repeated while some workload can update nothing."""
+        """Tries each kind of operation through each node, in rounds, until every workload's updates keep working."""
         deadline_ns = self._world.now() + self._terms.limit_s * NS
         self._probes.use_new_keys()
-        await self._try_everything(is_stopped)
-        if self._is_ready():
-            return
-        while not (self._is_ready() or is_stopped() or self._has_client_bug or self._world.now() > deadline_ns):
+        good_rounds = 0
+        while good_rounds < READY_ROUNDS and not (is_stopped() or self._has_client_bug):
+            began_ns = self._world.now()
             await self._try_everything(is_stopped)
-        await self._try_everything(is_stopped)  # some nodes were last asked before the system was ready
-
-    def _is_ready(self) -> bool:
-        updates = {each.kind for each in self._tried if each.kind is not None and not each.kind.read_only}
-        working = {kind.workload for kind in updates if self.silences.is_required(Service(kind=kind))}
-        return all(kind.workload in working for kind in updates)
+            updates = {each.kind for each in self._tried if each.kind is not None and not each.kind.read_only}
+            working = {kind.workload for kind in updates if self.silences.has_served(Service(kind=kind), began_ns)}
+            good_rounds = good_rounds + 1 if all(kind.workload in working for kind in updates) else 0
+            if self._world.now() > deadline_ns:
+                return
+            await self._world.sleep(MIN_POLL_INTERVAL_S)
 
     async def _try_everything(self, is_stopped: Callable[[], bool]) -> None:
         sent: set[Service] = set()
@@ -191,7 +192,7 @@ class RecoveryWait:
         paused = gen.load(0, None)  # a rate of 0, which keeps the interpreter running without operations
         idle = self._world.spawn(self._interpreter.run(paused), name="probes")
         try:
-            await self._world.sleep(0.001)  # lets the interpreter start
+            await self._world.sleep(MIN_POLL_INTERVAL_S)  # lets the interpreter start
             result = await work()
             self._interpreter.stop()
             await idle

@@ -6,10 +6,11 @@ import pytest
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.coverage.recovery_gaps import assess_recovery
 from raftstorm.checkers.coverage.run_outline import RunOutline, SchedulingDelay
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.history import History
-from raftstorm.checkers.invariants.final_recovery import check_final_recovery, excuse_slow_recovery
+from raftstorm.checkers.invariants.final_recovery import check_final_recovery, excuse_slow_recovery, track_silences
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 NS = 10**9
@@ -152,3 +153,17 @@ def test_only_a_slow_recovery_is_excused_on_an_overloaded_machine():
 
     assert verdict("slow-recovery") is Verdict.UNKNOWN
     assert verdict("slow-recovery", "long-gap") is Verdict.INVALID
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "expected"),
+    [("ooo", "oxo", []), ("ooo", "oxx", [("stuck-node", "n2")]), ("ooo", "xxx", DOWN), ("non", "nxn", [])],
+    ids=["its node", "another node", "a cluster with an intact majority", "a cluster that depended on it"],
+)
+def test_a_damaged_file_excuses_only_what_may_depend_on_it_and_says_so(before, after, expected):
+    evidence = recording("Lff", ("Lff", 20), requests=[(before, 5), (after, 26)], effects=["damages-files"])
+    assert found(evidence) == expected
+    if not expected:
+        [gap] = assess_recovery(evidence, RUN, track_silences(evidence, RUN))
+        assert gap.text.endswith("because a fault may have destroyed data on n1.")
+        assert gap.harmless == (before == "ooo")

@@ -62,7 +62,8 @@ class Case:
     standby_error: str = "not-leader"
     standbys_read: bool = True
     ready_s: float = 0
-    """Updates fail until this time."""
+    early_keys: int = 0
+    """Updates fail until `ready_s`, once this many keys exist."""
     interrupted_s: float | None = None
     pauses_load: bool = False
     """Whether the load ends as the first fault is healed, so that only probes follow."""
@@ -102,6 +103,7 @@ def draw(seed):
         ready_s=rng.choice([0, 0, 0, 9]),
         interrupted_s=rng.uniform(0, 6) if rng.random() < 0.03 else None,
         pauses_load=rng.random() < 0.15,
+        early_keys=rng.choice([0, 1]),
     )
 
 

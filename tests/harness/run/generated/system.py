@@ -39,7 +39,11 @@ class Session:
         if connected_to not in (None, self.connected_to):
             raise Definite("broken-pipe")
         self.reject_as_standby(method)
-        if method not in READ_METHODS and system.now_s < system.case.ready_s:
+        if (
+            method not in READ_METHODS
+            and system.now_s < system.case.ready_s
+            and len(self.data) >= system.case.early_keys
+        ):
             raise Definite("not-ready: no volumes yet")
         if how == "fail":
             raise (Definite if system.case.seed % 2 else Indefinite)("internal: 500")

@@ -1,5 +1,6 @@
 """Whole runs of fake systems get the verdict that is true of them."""
 
+import re
 from dataclasses import replace
 from math import inf
 from random import Random
@@ -7,10 +8,13 @@ from random import Random
 import pytest
 
 from raftstorm.harness import plugins
+from raftstorm.harness.execution.diagnosis.operations import SCRIPTS, _run_script
 from raftstorm.harness.plugins.node.capabilities import Evidence
+from raftstorm.harness.plugins.session import Sets
 from raftstorm.harness.plugins.system import Definite, Refused
+from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.views.summary import summary
-from tests.harness.run.generated.cases import Case, Fault, Misbehaviour, draw
+from tests.harness.run.generated.cases import WORK_LIMIT_S, Case, Fault, Misbehaviour, draw
 from tests.harness.run.generated.oracle import mistake
 from tests.harness.run.generated.running import run_case
 from tests.harness.run.generated.system import Session, System
@@ -40,7 +44,7 @@ def gaps(verdict):
 @pytest.mark.parametrize(
     ("changes", "kind", "words"),
     [
-        ({}, "no-recovery", "the cluster served no register cas or write in the 20 s after 5."),
+        ({}, "no-recovery", " s after 5.2 s, when no fault was active"),
         ({"after": 1}, "no-recovery", "the cluster served no register write"),
         ({"node": "n1"}, "stuck-node", "n1 served no register "),
         ({"keys": "one old"}, "no-recovery", "the cluster could not update r"),
@@ -58,12 +62,13 @@ def test_the_anomaly_says_what_stopped_working(changes, kind, words):
 def test_reads_do_not_hide_the_gap_in_writes():
     verdict = run_case(replace(HEALTHY, misbehaviour=replace(READ_ONLY, ends="in time")), time_limit=12).verdict
     assert verdict["verdict"] == "valid"
-    assert "of writes served, longest gap 5." in " ".join(summary(verdict).split())
+    gap = re.search(r"of writes served, longest gap (\S+) s", " ".join(summary(verdict).split()))
+    assert float(gap[1]) == pytest.approx(READ_ONLY.seconds, abs=0.5)
 
 
 @pytest.mark.heavy
 def test_the_main_phase_waits_for_writes_or_quotes_their_error():
-    late = run_case(replace(HEALTHY, ready_s=10))
+    late = run_case(replace(HEALTHY, ready_s=10, early_keys=1))
     assert (late.verdict["verdict"], late.run["phases"][0]["begin"] // 10**9) == ("valid", 10)
     never = run_case(replace(HEALTHY, ready_s=inf)).verdict
     assert never["verdict"] == "unknown"
@@ -184,3 +189,16 @@ def test_every_workload_is_probed_without_disturbing_its_checkers(workload):
     assert (healthy["anomalies"], gaps(healthy).keys() - {"leases: lease-expiry"}) == ([], set())
     read_only = run_case(replace(case, misbehaviour=replace(READ_ONLY, after=1)), AnyWorkload).verdict
     assert [anomaly["kind"] for anomaly in read_only["anomalies"]] == ["no-recovery"]
+
+
+@pytest.mark.parametrize(("delay_s", "is_ok"), [(WORK_LIMIT_S - 1, True), (WORK_LIMIT_S + 1, False)])
+def test_doctor_waits_for_an_eventual_effect(delay_s, is_ok):
+    world = VirtualWorld()
+    system = System(replace(HEALTHY, shape="relay"), world)
+
+    async def main():
+        world.call_at(delay_s * 10**9, lambda: world.spawn(system.work(), name="worker"))
+        script = _run_script(world, system, Session(system, "n1", 1, "doctor"), SCRIPTS[Sets][:3])
+        return [check.ok async for check in script]
+
+    assert world.run(main()) == [True, True, is_ok]

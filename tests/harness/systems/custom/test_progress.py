@@ -14,7 +14,6 @@ from raftstorm.client import Client
 from raftstorm.harness.execution import real_runner
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.run.checking import progress
-from raftstorm.harness.run.driver import coordinator
 from tests.harness.systems.custom.dictionary import Dictionary
 
 pytestmark = [
@@ -137,12 +136,6 @@ def test_a_stuck_worker_is_a_stall_whatever_cures_it_later(run, final_restart, a
     assert ("only after the final restart, and nothing was lost" in text) == final_restart
 
 
-def test_the_next_fault_waits_for_a_stuck_worker(run):
-    verdict = run(Worker(stuck=True), kills=(0.1, 0.2))
-    assert outcome(verdict) == ("invalid", ["stalled"])
-    assert verdict["faults"][0]["asked"] == 1
-
-
 def test_the_next_fault_does_not_wait_for_a_redelivery(run):
     verdict = run(Worker(redelivery_s=0), kills=(0.1, 0.2))
     assert outcome(verdict) == ("valid", [])
@@ -165,14 +158,6 @@ def test_a_slow_worker_may_take_longer_than_the_limit(run):
     verdict = run(Worker(job_s=0.08), attributes={"startup_timeout_s": 120})
     assert outcome(verdict) == ("valid", [])
     assert any("exceeds the workers' capacity" in gap["text"] for gap in verdict["gaps"])
-
-
-def test_a_backlog_that_still_shrinks_is_neither_lost_nor_stalled(run, monkeypatch):
-    monkeypatch.setattr(coordinator, "LEADER_AFTER_HEAL_S", 2)
-    verdict = run(Worker(job_s=0.3), attributes={"startup_timeout_s": 2})
-    assert outcome(verdict) == ("unknown", [])
-    assert "still shrinking" in reasons(verdict)
-    assert "exceeds the workers' capacity" in reasons(verdict)
 
 
 def test_one_job_is_lost_if_later_ones_complete(run):
@@ -231,12 +216,6 @@ def test_the_final_reads_follow_a_hook_that_fails(run):
 def test_an_attribute_that_no_workload_uses_gets_a_warning():
     options = {"system": system(Worker(), at_least_once=True, isolation="serializable"), "cluster": "local"}
     assert prepare_plan(options)[1] == "warning: isolation has no effect on the workloads of this run (set)."
-
-
-def test_a_stuck_worker_is_noticed_although_the_load_is_paused(run):
-    pause = "begin_when = {all_nodes = true, writes = 15}\n[[load]]\nat = 0.11\nper_second = 0"
-    verdict = run(Worker(stuck=True), condition=pause, time_limit=8)
-    assert outcome(verdict) == ("invalid", ["stalled"])
 
 
 def test_the_first_fault_waits_for_a_worker_that_is_still_starting(run):

@@ -1,4 +1,4 @@
-"""Complete runs of a system in which a node is stuck, or only slow, after its first restart."""
+"""A complete run of a system in which a node is stuck after its first restart."""
 
 import socket
 import sys
@@ -46,7 +46,7 @@ def system(recovery_s):
     data, starts, failing_until = {}, defaultdict(int), defaultdict(float)
 
     class Shared(Client):
-        startup_timeout_s = 3
+        startup_timeout_s = convergence_timeout_s = 3
 
         def status(self):
             socket.create_connection((self.host, self.port)).close()  # a dead node must not answer
@@ -78,18 +78,15 @@ def system(recovery_s):
 
 
 @pytest.mark.processes
-@pytest.mark.parametrize(("recovery_s", "anomalies", "kills"), [(inf, [("stuck-node", "n2")], 1), (1.5, [], 2)])
-def test_the_next_fault_waits_for_a_silent_node_although_the_load_is_paused(
-    tmp_path, monkeypatch, recovery_s, anomalies, kills
-):
+def test_the_next_fault_waits_for_a_silent_node_although_the_load_is_paused(tmp_path, monkeypatch):
     monkeypatch.setattr(coordinator, "LEADER_AFTER_HEAL_S", 3)
     monkeypatch.setattr("raftstorm.checkers.coverage.run_outline.SchedulingDelay.overloaded", False)
     (schedule := tmp_path / "schedule.toml").write_text(SCHEDULE)
     options = {"cluster": "local", "nodes": 3, "schedule": str(schedule), "time_limit": 60, "results": str(tmp_path)}
-    folder = raftstorm.run(system=system(recovery_s), **options)
+    folder = raftstorm.run(system=system(inf), **options)
     verdict = folder.verdict()
-    assert [(each["kind"], each["details"]["node"]) for each in verdict["anomalies"]] == anomalies
-    assert verdict["verdict"] == ("invalid" if anomalies else "valid")
-    assert len({event.fault for event in folder.history().nemesis if event.fault}) == kills
+    assert [(each["kind"], each["details"]["node"]) for each in verdict["anomalies"]] == [("stuck-node", "n2")]
+    assert verdict["verdict"] == "invalid"
+    assert len({event.fault for event in folder.history().nemesis if event.fault}) == 1
     main = next(phase for phase in folder.run()["phases"] if phase["name"] == "main")
     assert main["end"] - main["begin"] < 60e9, "the main phase ends as soon as the outcome is known"

@@ -230,3 +230,24 @@ def test_the_node_that_a_call_is_redirected_to_is_recorded():
         return [(each.node, each.served_by) for each in completions]
 
     assert asyncio.run(main()) == [("n1", "n2"), ("n1", None), ("n1", None), ("n1", None)]
+
+
+def test_a_request_to_a_service_without_clients_is_attributed_to_it_even_if_it_fails():
+    routes = {("relay", 80): ("127.0.0.1", 1), ("10.0.0.2", 90): ("127.0.0.1", 2), ("sink", 90): ("127.0.0.1", 2)}
+    relay, sink = (Node(name, "127.0.0.1", 1, "", None, routes=routes) for name in ("relay", "sink"))
+
+    def read(self, key):
+        self.resolve("sink", 90)
+        if key == "missing":
+            raise OSError("404")
+
+    async def main():
+        system = client(read=read).as_system()
+        system.use_nodes([relay, sink])
+        user = client_factory(system, [relay], timeout_s=30)(RealWorld(1), 0)
+        reads = [Invocation(f="read", key=key, read="linearizable") for key in ("k", "missing")]
+        completions = [await user.invoke(each) for each in (*reads, Invocation(f="write", key="k", value=1))]
+        await user.close()
+        return [each.served_by for each in completions]
+
+    assert asyncio.run(main()) == ["sink", "sink", None]
