@@ -50,10 +50,8 @@ class SurveyResults:
         has_result = any(attempt.played.outage or attempt.has_failed for attempt in attempts)
         return cell.is_required and not has_result and len(attempts) < MAX_ATTEMPTS
 
-    def table(self, bugs: Mapping[int, Bug]) -> SurveyTable | None:
-        """`bugs` are the search's failures by number. A search of an earlier release has no table."""
-        if not self._runs:
-            return None
+    def table(self, bugs: Mapping[int, Bug]) -> SurveyTable:
+        """`bugs` are the search's failures by number."""
         _, latest = max(self._runs, key=lambda pair: pair[0].number)  # it knew most about the system
         pending = sum(map(self.is_pending, latest.cells))
         return SurveyTable(
@@ -93,4 +91,7 @@ def _failures_after(attempts: Sequence[_Attempt], bugs: Mapping[int, Bug]) -> It
 
 
 def survey_table(store: SearchStore, outcomes: Sequence[Outcome]) -> SurveyTable | None:
+    """Returns None for a search without faults, in the simulator, or of an earlier release."""
+    if not any(run.reach and run.reach.cells for run in outcomes):
+        return None
     return SurveyResults(outcomes).table(numbered_bugs(outcomes, list(store.reductions.read())))
