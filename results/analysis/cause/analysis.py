@@ -80,7 +80,7 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
 )
 from raftstorm.results.analysis.cause.missed_writes import DUPLICATES, Miss, find_miss, lost_additions, missed_delete
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
-from raftstorm.results.analysis.cause.related_faults import Related, related_faults
+from raftstorm.results.analysis.cause.related_faults import Related, related_faults, without_effect_since
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
 from raftstorm.results.analysis.cause.stalled_work import stall_cause
 from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
@@ -308,6 +308,8 @@ def _find_circumstances(cases: Sequence[_Case], evidence: Evidence) -> dict[_Cas
     may be a coincidence, so a hypothesis takes precedence: the key would be valid if one write had been misreported."""
     circumstances, doubtful = {}, []
     for case in cases:
+        if without_effect_since(case.operations, case.shard) is not None:
+            continue  # the system was already broken, whatever the circumstances of this operation
         explain = follow_request if any(map(evidence.is_forwarded, case.operations)) else find_circumstance
         circumstance = explain(case.anomaly.kind, case.operations, case.shard) if evidence.nodes else None
         circumstances[case] = circumstance

@@ -6,6 +6,8 @@ from bisect import bisect_left
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import pairwise
+from string import digits
 from typing import Any
 
 from raftstorm.checkers.checker import Checker
@@ -14,7 +16,7 @@ from raftstorm.checkers.cluster.roles import describe_roles
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import OBSERVING, PUTS, REGISTER_UPDATES
+from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, PUTS, READS, REGISTER_UPDATES, REMOVALS
 from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.untrusted_values import listing, mappings
 
@@ -42,6 +44,22 @@ class Evidence(RunModel):
             if op.f in OBSERVING and op.outcome is EventType.OK:
                 listed.setdefault(op.key, set()).update(map(canonical, listing(op.value)))
         return listed
+
+    def last_effect_ns(self, key: str | None) -> int | None:
+        """Returns the last time after which an update is known to have changed a key of this kind, such as a set."""
+        return self._last_effects.get((key or "").rstrip(digits))
+
+    @cached_property
+    def _last_effects(self) -> Mapping[str, int]:
+        times: dict[str, list[int]] = {}
+        for key, operations in self._by_key.items():
+            done = [op for op in operations if op.outcome is EventType.OK]
+            reads = [op for op in done if op.f in READS]
+            effective = [one for one, other in pairwise(reads) if one.value != other.value]
+            removed = {canonical(op.value) for op in done if op.f in REMOVALS}
+            effective += [op for op in done if op.f in ADDITIONS and canonical(op.invoke.value) in removed]
+            times.setdefault((key or "").rstrip(digits), []).extend(op.invoke.time for op in effective)
+        return {kind: max(found) for kind, found in times.items() if found}
 
     @cached_property
     def _acknowledged(self) -> tuple[list[int], list[Operation]]:

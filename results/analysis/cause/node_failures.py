@@ -20,7 +20,7 @@ from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.log_messages import lasting_error
-from raftstorm.results.analysis.cause.related_faults import before_crash, related_faults
+from raftstorm.results.analysis.cause.related_faults import before_crash, last_success_ns, related_faults
 from raftstorm.results.analysis.cause.suspects import Suspects
 from raftstorm.results.analysis.cause.ties import with_account
 from raftstorm.results.model.fault_intervals import Fault
@@ -82,7 +82,8 @@ def _exit_at_disk_error(crash: Crash, faults: Sequence[Fault]) -> list[Claim]:
 def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Cause:
     """Explains why a node or a cluster did not recover, by the faults since it last served."""
     related = related_faults(anomaly, evidence)
-    served_ns, node = related.begin_ns, next(iter(related.nodes), None)
+    served_ns = last_success_ns(anomaly, related.nodes, evidence)
+    node = next(iter(related.nodes), None)
     who, when = plain(node or "The cluster", 200), format_time(served_ns)
     if anomaly.details.get("operations") or anomaly.details.get("keys"):  # other requests still work
         claims = [Claim(text=f"This last worked at {when}", time=served_ns)]

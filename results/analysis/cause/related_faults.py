@@ -14,6 +14,7 @@ from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import OBSERVING, REMOVALS
 from raftstorm.results.analysis.cause.crash_timeline import Crash, crash_time, served_times
 from raftstorm.results.analysis.cause.direct_violations import NODE_FAILED
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, interrupts, servers_of, victims
@@ -34,7 +35,7 @@ from raftstorm.results.analysis.cause.suspects import last_served_ns, possible_s
 from raftstorm.results.analysis.failure_signature import FAILED_WRITES
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import mapping, whole
+from raftstorm.results.storage.untrusted_values import listing, mapping, whole
 
 JUST_BEFORE_NS: Final = 1_000_000_000
 """A node may take this long after a fault to rejoin the others."""
@@ -97,6 +98,13 @@ def _odd_member(anomaly: StoredAnomaly) -> str | None:
     return odd[0] if len(odd) == 1 else None
 
 
+def last_success_ns(outage: StoredAnomaly, nodes: Sequence[str], evidence: Evidence) -> int:
+    """Returns when the requests that fail in an outage last worked. Earlier releases did not store that."""
+    outage_ns = whole(outage.details.get("time")) or evidence.end_ns
+    served_ns = [time for time in served_times(nodes or evidence.nodes, evidence) if time <= outage_ns]
+    return whole(outage.details.get("last_served")) or max(served_ns, default=0)
+
+
 def _before_outage(anomaly: StoredAnomaly, nodes: Sequence[str], evidence: Evidence) -> Related:
     """The interval lasts from the last success until the system has had time to recover, and has not."""
     time_ns = whole(anomaly.details.get("time")) or 0
@@ -105,13 +113,29 @@ def _before_outage(anomaly: StoredAnomaly, nodes: Sequence[str], evidence: Evide
         begin_ns, end_ns = time_ns, max([time_ns, *waiting_ns]) + IN_PROGRESS_NS
     else:
         end_ns = whole(anomaly.details.get("first_failed")) or time_ns or evidence.end_ns
-        served_ns = [time for time in served_times(nodes or evidence.nodes, evidence) if time <= end_ns]
-        begin_ns = whole(anomaly.details.get("last_served", max(served_ns, default=0))) or 0
+        begin_ns = last_success_ns(anomaly, nodes, evidence)
+        end_ns += JUST_BEFORE_NS  # an ordinary failure may just precede the fault
+        later = (op for op in evidence.operations if op.invoke.time > begin_ns and op.outcome is not EventType.OK)
+        names = listing(anomaly.details.get("operations")) or {op.f for op in later}
+        begin_ns = min([begin_ns, *(_last_served_alike_ns(name, begin_ns, evidence) for name in names)])
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
     for fault in evidence.during(begin_ns, until_ns):
-        if fault.from_ns <= end_ns:
+        # Time in which no request was sent shows nothing.
+        next_request_ns = next((op.invoke.time for op in evidence.operations if op.invoke.time >= end_ns), end_ns)
+        if fault.from_ns <= next_request_ns:
             end_ns = max(end_ns, min(fault.until_ns + RECOVERY_NS, until_ns))
     return in_interval(begin_ns, end_ns, nodes, evidence)
+
+
+def _last_served_alike_ns(name: str, served_ns: int, evidence: Evidence) -> int:
+    """Returns when an operation last worked. If only new keys were tried after `served_ns`, only such keys count."""
+    requests = [op for op in evidence.operations if op.f == name]
+    successes = [op for op in requests if op.outcome is EventType.OK]
+    first_successes = {op.key: op for op in reversed(successes)}
+    later_keys = {op.key for op in requests if op.invoke.time > served_ns + RECOVERY_NS}
+    if later_keys and later_keys.isdisjoint(first_successes):
+        successes = [*first_successes.values()]
+    return max((op.done_ns for op in successes), default=served_ns)
 
 
 def before_crash(crash: Crash, evidence: Evidence) -> Related:
@@ -134,6 +158,8 @@ def before_wrong_result(
     kind: str, operations: Sequence[Operation], evidence: Evidence, *, at_failover: bool = False
 ) -> Related:
     wrong = max(operations, key=lambda operation: operation.done_ns)
+    if (since_ns := without_effect_since(operations, evidence)) is not None:
+        return in_interval(since_ns, wrong.done_ns, [], evidence)
     shown = (op for op in evidence.on_key(wrong.key) if op.invoked < wrong.returned and shows(wrong, op))
     if refused := [op for op in (shown if kind in FAILED_WRITES else operations) if op.outcome is EventType.FAIL]:
         return in_interval(*refused[-1].span_ns, servers_of(refused[-1], evidence), evidence)
@@ -151,6 +177,19 @@ def before_wrong_result(
     servers = possible_servers(wrong, evidence)
     begin_ns = min([first.invoke.time, *(last_served_ns(node, wrong, evidence) for node in servers[-1:])])
     return in_interval(begin_ns, wrong.done_ns, servers, evidence, latest_first=True)
+
+
+def without_effect_since(operations: Sequence[Operation], evidence: Evidence) -> int | None:
+    """Returns when updates stopped having any visible effect, if a fault has ended between then and an anomaly's."""
+    if len(operations) == 1:
+        operations = [op for op in evidence.on_key(operations[0].key) if op.invoked <= operations[0].invoked]
+    updates = [op for op in operations if op.outcome is EventType.OK and op.f not in (*OBSERVING, *REMOVALS, "drain")]
+    since_ns = evidence.last_effect_ns(updates[-1].key) if updates else None
+    if since_ns is None:
+        return None
+    sent_ns = updates[-1].invoke.time
+    ended = [fault for fault in evidence.during(since_ns - JUST_BEFORE_NS, sent_ns) if fault.until_ns < sent_ns]
+    return since_ns if ended and since_ns < sent_ns else None
 
 
 def before_miss(miss: Miss, evidence: Evidence) -> Related:

@@ -1,0 +1,37 @@
+"""The related faults of generated systems, each of which begins to misbehave at one known fault."""
+
+import pytest
+
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from tests.harness.run.generated.cases import draw
+from tests.harness.run.generated.running import run_case
+
+
+def has_innocent_faults(case):
+    return case.misbehaviour and case.misbehaviour.ends != "in time" and len(case.faults) + case.final_restart > 1
+
+
+def mistakes(case, verdict):
+    after = case.misbehaviour.after
+    guilty = f"f{after + 1}" if after < len(case.faults) else ""  # the final restart has no id
+    for anomaly in verdict.anomalies:
+        if guilty not in [name.partition(".")[0] for name in anomaly.details["candidates"]]:
+            yield f"{case.seed}: {guilty!r} is not among {anomaly.details['candidates']}: {anomaly.text}"
+    for cause in verdict.causes:
+        named = {(claim.fault or "").partition(".")[0] for claim in cause.claims if claim.fact == "fault"}
+        if (len(named) == 1 and named != {guilty}) or "the analysis failed" in cause.text:
+            yield f"{case.seed}: {guilty!r} is guilty: {cause.text}"
+
+
+@pytest.mark.parametrize(
+    "seeds",
+    [
+        pytest.param([*range(46), 71, 300, 590], id="some", marks=pytest.mark.heavy),
+        pytest.param(range(46, 600), id="more", marks=pytest.mark.slow),
+    ],
+)
+def test_the_guilty_fault_is_a_candidate_and_no_other_is_named_alone(seeds):
+    cases = filter(has_innocent_faults, map(draw, seeds))
+    verdicts = {case: decode_verdict(run_case(case, explain=True).verdict) for case in cases}
+    assert sum(bool(verdict.anomalies) for verdict in verdicts.values()) > len(verdicts) / 2
+    assert [text for case, verdict in verdicts.items() for text in mistakes(case, verdict)] == []
