@@ -39,9 +39,9 @@ from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
-from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, portable_path
+from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
 from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.store import RunFolder, create, find
+from raftstorm.results.storage.store import BUG_REPORT, RunFolder, create, find
 from raftstorm.results.storage.untrusted_values import plain
 
 MAX_LISTED_FAULTS: Final = 8

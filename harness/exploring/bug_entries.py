@@ -36,11 +36,11 @@ from raftstorm.results.analysis.failure_signature import (
     failure_groups,
     failure_title,
 )
-from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, repeat_command
+from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.bug_report import explained_alone, read_evidence
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.headings import Heading, by_heading

@@ -18,7 +18,7 @@ from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.store import BUG_REPORT as BUG_REPORT
+from raftstorm.results.storage.store import BUG_REPORT
 
 FOLDER: Final = "failures"
 MAX_BYTES: Final = 19_000_000

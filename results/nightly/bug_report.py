@@ -17,20 +17,21 @@ from msgspec.structs import replace
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import HistoryError
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import format_duration, format_time, is_delete
+from raftstorm.results.analysis.cause.formatting import format_duration, format_time
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER, portable_path
+from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.sanitize import encodable, for_terminal
-from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, whole
 from raftstorm.results.views.headline import Headline, headline

@@ -51,10 +51,10 @@ from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
-from raftstorm.results.nightly.artifacts import BUG_REPORT, REPRODUCER
+from raftstorm.results.nightly.artifacts import REPRODUCER
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import BUG_REPORT, RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 
 SESSION_SHARE: Final = 1 / 3

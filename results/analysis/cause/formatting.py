@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from raftstorm.checkers.cluster.fault_intervals import Moment
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, NodeState
-from raftstorm.checkers.formatting.operation_text import is_delete as is_delete
+from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.history import Operation
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import plain, show

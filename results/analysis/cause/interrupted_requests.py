@@ -7,6 +7,7 @@ from itertools import pairwise
 from typing import Final
 
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.results.analysis.cause.account import describe_candidates
@@ -16,7 +17,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     victims,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, is_delete, operation_claim
+from raftstorm.results.analysis.cause.formatting import describe_operation, format_time, operation_claim
 from raftstorm.results.analysis.cause.hypotheses import describe_response, response_claim
 from raftstorm.results.analysis.cause.missed_writes import (
     DUPLICATES,

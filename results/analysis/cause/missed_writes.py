@@ -12,12 +12,12 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.history import READS, Operation
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.operation import ADDITIONS, OBSERVING, REGISTER_UPDATES
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
 from raftstorm.results.analysis.cause.evidence import Evidence, writes
-from raftstorm.results.analysis.cause.formatting import is_delete
 
 DUPLICATES: Final = ("duplicated", "duplicate-elements", "took-effect-twice", "seen-twice")
 """The kinds of anomaly in which one request had several effects."""

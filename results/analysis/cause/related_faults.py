@@ -7,6 +7,7 @@ are the faults in or just before that interval. Their ranking says what to read 
 from __future__ import annotations
 
 from collections.abc import Sequence
+from itertools import chain
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, STALLED
@@ -212,7 +213,7 @@ def _last_kept_ns(lost: Operation, evidence: Evidence) -> int:
     """Returns when the last earlier write through the same node was sent that a read has shown.
 
     After one fault, a server may drop all later writes."""
-    earlier = [op for op in evidence.operations if (op.f, op.node) == (lost.f, lost.node) and op.invoked < lost.invoked]
-    earlier.sort(key=lambda op: (op.key == lost.key, op.invoked), reverse=True)
+    same_key_first = chain(reversed(evidence.on_key(lost.key)), reversed(evidence.operations))
+    earlier = (op for op in same_key_first if op.invoked < lost.invoked and (op.f, op.node) == (lost.f, lost.node))
     kept = (op for op in earlier if canonical(op.invoke.value) in evidence.listed_elements.get(op.key, ()))
     return next(kept, lost).invoke.time

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.counterexample import MAX_DESCRIBED
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.formatting.operation_text import observed_value
+from raftstorm.checkers.formatting.operation_text import is_delete, observed_value
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import ADDITIONS, BLIND_WRITES
@@ -22,7 +22,7 @@ from raftstorm.results.analysis.cause.disruptions import (
     servers_of,
 )
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import describe_operation, is_delete, operation_claim
+from raftstorm.results.analysis.cause.formatting import describe_operation, operation_claim
 from raftstorm.results.analysis.cause.log_messages import recent_election
 from raftstorm.results.analysis.cause.missed_writes import Miss, disappearance, find_miss, is_listing, missed_delete
 from raftstorm.results.storage.claims import FAILURE, Claim
