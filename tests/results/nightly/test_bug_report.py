@@ -1,6 +1,7 @@
 """The Markdown that a maintainer gets."""
 
 import re
+import shutil
 
 import msgspec
 import pytest
@@ -10,6 +11,9 @@ from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import failure_groups
 from raftstorm.results.nightly.bug_report import stored_bug_report, write_bug_report
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
+from raftstorm.results.nightly.outputs import write_outputs
+from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage import masking
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.copy_box import copy_box
@@ -82,3 +86,25 @@ def test_a_link_in_place_of_a_report_is_not_followed(tmp_path):
     (tmp_path / "private").write_text("private")
     (tmp_path / "bug-report.md").symlink_to(tmp_path / "private")
     assert stored_bug_report(tmp_path) == ""
+
+
+def test_a_night_has_the_same_report_in_its_issue_and_on_its_page(report, tmp_path, tmp_path_factory):
+    text, night = report(), tmp_path_factory.mktemp("night")
+    shutil.copytree(tmp_path, night / "runs" / "it")
+    [group] = failure_groups({}, RunFolder(tmp_path).verdict())
+    failure = msgspec.structs.replace(group.primary, trigger="power failure")
+    entry = JournalEntry(
+        cell="c",
+        number=0,
+        seed=0,
+        backend="docker",
+        outcome=Outcome.INVALID,
+        tested=Revision(),
+        failures=(msgspec.structs.replace(group.evidence[0], failure=failure),),
+        circumstances=((failure, failure.trigger),),
+        run="runs/it",
+    )
+    assert "\nWrong data after a power failure\n" in write_outputs(NightlyResult(night, (entry,)), [], [])
+    [issue] = (night / "issues" / "open").iterdir()
+    assert text.partition("\n")[2] in issue.read_text()
+    assert copy_box("Bug report in Markdown", text) in (night / "index.html").read_text()
