@@ -21,8 +21,8 @@ from raftstorm.checkers import library
 from raftstorm.checkers.catalog.custom_check import FunctionChecker
 from raftstorm.checkers.catalog.model_catalog import Model, UnknownModel
 from raftstorm.checkers.checker import Budget, Checker, Recording
-from raftstorm.checkers.coverage.unread_writes import FULL_READS
 from raftstorm.checkers.history import HistoryError
+from raftstorm.checkers.operations.key_access import FULL_READS
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import generator as gen

@@ -27,9 +27,9 @@ import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.cluster.progress import NS, QuietPeriods
-from raftstorm.checkers.coverage.unread_writes import Key, read_keys, written_keys
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, NOT_LEADER, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_answer, is_read_only, operation
 
 NO_RECOVERY: Final = "no-recovery"
@@ -111,6 +111,8 @@ class Silence:
     last_served_ns: int = 0
     errors: Counter[str] = field(default_factory=Counter)
     """The errors of the requests since `since_ns`. It is empty if only polls failed."""
+    ruled_out: Counter[str | None] = field(default_factory=Counter)
+    """How many of those requests have shown each node not to provide the service."""
 
     @property
     def length_s(self) -> float:
@@ -149,6 +151,7 @@ class Silences:
         self._worked: dict[Service, None] = {}
         """The services that worked before the first fault, except for those of keys."""
         self._errors_before_faults: defaultdict[Service, set[str]] = defaultdict(set)
+        self._failed_under_load: set[Service] = set()
         self._up_before_faults: set[str] = set()
         self._first_written_ns: dict[str | None, int] = {}
         self._served_ns: dict[Service, int] = {}
@@ -176,8 +179,8 @@ class Silences:
         return [Service(of_key.node, kind) for kind in kinds]
 
     def _serves_any_key(self, service: Service) -> bool:
-        """A node that failed some requests even before the faults may hold only some of the keys."""
-        return self.is_required(service) and not self._errors_before_faults[service]
+        """A node that failed some of the load even before the faults may hold only some of the keys."""
+        return self.is_required(service) and service not in self._failed_under_load
 
     def workload_of(self, service: Service) -> str | None:
         if service.kind is not None:
@@ -306,14 +309,18 @@ class Silences:
         code, is_before_faults = error_code(event.error), event.time < self._first_fault_ns
         if is_before_faults and event.node is not None:
             self._errors_before_faults[Service(event.node, kind)].add(code)
+            if not invoke.probe:
+                self._failed_under_load.add(Service(event.node, kind))
         is_standby = code == NOT_LEADER if is_before_faults else self.is_standby_error(kind, code)
+        # An error of the primary, unlike that of a standby or of one of several equals, leaves no other node to try.
+        is_primary = not is_standby and not self.is_required(Service(event.node, kind))
         for service in services:
             if is_standby and service.node is not None and not (is_before_faults and service.kind):
                 self._record_answer([service], invoke, event)
                 continue
             if not is_standby:
                 self._rejections.pop(service, None)
-            self._record_failure(service, invoke, event)
+            self._record_failure(service, invoke, event, self._nodes if is_primary or service.node else [event.node])
 
     def _record_answer(self, services: Sequence[Service], invoke: Event, event: Event) -> None:
         if event.time < self._first_fault_ns:
@@ -325,7 +332,7 @@ class Silences:
             self._failed_polls.pop(Service(event.served_by or event.node), None)
         self._end_silences(services, invoke.time)
 
-    def _record_failure(self, service: Service, invoke: Event, event: Event) -> None:
+    def _record_failure(self, service: Service, invoke: Event, event: Event, ruled_out: Sequence[str | None]) -> None:
         silence = self._failed_requests.get(service)
         max_pause_ns = self._terms.limit_s * NS / 2 + 3 * (event.time - invoke.time)  # probes wait for each other
         if silence is None:
@@ -339,6 +346,7 @@ class Silences:
         if invoke.time >= silence.since_ns:
             silence.until_ns = max(silence.until_ns, invoke.time)
             silence.errors[event.error or "no response"] += 1
+            silence.ruled_out.update(ruled_out)
 
     def _end_silences(self, services: Sequence[Service], sent_ns: int) -> None:
         for service in services:

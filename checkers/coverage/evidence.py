@@ -30,11 +30,12 @@ from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
 from raftstorm.checkers.coverage.recovery_gaps import assess_recovery
 from raftstorm.checkers.coverage.run_outline import RunOutline
-from raftstorm.checkers.coverage.unread_writes import read_keys, unread_writes, written_keys
+from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.invariants.outages import NS, is_served, is_write, longest_gap
+from raftstorm.checkers.operations.key_access import read_keys, written_keys
 from raftstorm.checkers.replica_agreement import convergence_time_s
 from raftstorm.checkers.verdict import Gap
 

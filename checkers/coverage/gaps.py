@@ -7,9 +7,10 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 
-from raftstorm.checkers.coverage.unread_writes import Key, unread_writes
+from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
+from raftstorm.checkers.operations.key_access import Key
 from raftstorm.checkers.verdict import Gap, Result
 
 CoverageNote = str | Gap

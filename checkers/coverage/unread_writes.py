@@ -12,25 +12,13 @@ it has a read mode, and then shows the whole state unless it has an argument.
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Hashable, Iterable, Mapping, Sequence, Set
-from typing import Any, Final
+from collections.abc import Hashable, Mapping, Sequence, Set
 
-import msgspec
-
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History
 from raftstorm.checkers.operations.canonical_json import canonical
-from raftstorm.checkers.operations.operation import BLIND_WRITES, READS, REMOVALS, Operation, Table, is_declared_read
-from raftstorm.checkers.operations.transaction_conditions import CONDITIONS
-
-Key = str | None
-
-FULL_READS: Final = (*READS, "drain", "catch-up")
-NOT_WRITES: Final = frozenset(
-    {*FULL_READS, *REMOVALS, "contains", "watch", "acquire", "release", "renew", "use", "generate"}
-    | {"abandon-delivery", "commit-offset", "fetch-offset"}
-)
-READ_STEPS: Final = ("r", "read")
+from raftstorm.checkers.operations.key_access import FULL_READS, Key, is_own_full_read, read_keys, written_keys
+from raftstorm.checkers.operations.operation import BLIND_WRITES, REMOVALS, Operation, Table
 
 
 def unread_writes(history: History, *, since: int = 0) -> dict[Key, int]:
@@ -56,45 +44,14 @@ def unread_writes(history: History, *, since: int = 0) -> dict[Key, int]:
     )
     if not unread:
         return {}
-    own_reads = {op.f for op in operations if _is_own_full_read(op.invoke)}
+    own_reads = {op.f for op in operations if is_own_full_read(op.invoke)}
     unreadable = _unreadable_keys(_names_by_key(history.operations), own_reads)
     return {key: number for key, number in unread.items() if key not in unreadable}
-
-
-def written_keys(completion: Event) -> Sequence[Key]:
-    """Returns the key of each write that a successful operation made."""
-    if completion.f == "txn":
-        return [str(step[1]) for step in _steps(completion.value) if step[0] not in (*READ_STEPS, *CONDITIONS)]
-    only_reads = completion.f in NOT_WRITES or is_declared_read(completion.f, completion.read)
-    return () if only_reads or completion.actual is not msgspec.UNSET else (completion.key,)
-
-
-def read_keys(event: Event) -> Sequence[Key]:
-    """Returns the keys whose whole state an invocation asks for."""
-    if event.f != "txn":
-        return (event.key,) if event.f in FULL_READS or _is_own_full_read(event) else ()
-    keys: list[Key] = []
-    overwritten = set()  # a transaction that reads its own write learns nothing about earlier ones
-    for kind, key, *_ in _steps(event.value):
-        if kind in ("w", "write"):
-            overwritten.add(str(key))
-        elif kind in READ_STEPS and str(key) not in overwritten:
-            keys.append(str(key))
-    return keys
-
-
-def _is_own_full_read(invoke: Event) -> bool:
-    return invoke.value is None and invoke.f not in NOT_WRITES and is_declared_read(invoke.f, invoke.read)
 
 
 def _observed_keys(op: Operation) -> Sequence[Key]:
     shows_state = op.f == "cas" or (op.f in REMOVALS and op.value is None)
     return (op.key,) if shows_state else read_keys(op.invoke)
-
-
-def _steps(value: Any) -> Iterable[Sequence[Any]]:
-    steps = value if isinstance(value, list | tuple) else ()
-    return (step for step in steps if isinstance(step, list | tuple) and len(step) > 1)
 
 
 def _unreadable_keys(names: Mapping[Key, Set[str]], own_reads: Set[str]) -> set[Key]:

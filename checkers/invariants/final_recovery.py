@@ -52,6 +52,7 @@ SEVERAL_LEADERS_S: Final = 20.0
 """Several leaders are an anomaly after this long even if the limit is higher, since a run does not wait much longer."""
 _UNSHARDED: Final = ""
 """The name of the only replication group of a system without shards."""
+MIN_FAILURES: Final = 5
 POLL_GAP_S: Final = 1.5
 """The last poll may precede the end of the wait by this much."""
 
@@ -125,7 +126,9 @@ def _check_system_limit(
 
 
 def _is_conclusive(silence: Silence, run: RunOutline) -> bool:
-    return bool(silence.errors) and not (run.has_short_timeout and error_code(silence.error) in TIMEOUTS)
+    """Returns whether the load alone proves a failure. Unlike probes, it may try seldom, or only ask standbys."""
+    was_tried = all(silence.ruled_out[node] >= MIN_FAILURES for node in run.client_nodes)
+    return was_tried and not (run.has_short_timeout and error_code(silence.error) in TIMEOUTS)
 
 
 class Outage(NamedTuple):

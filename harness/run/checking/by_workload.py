@@ -20,9 +20,10 @@ from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Checker, Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL
-from raftstorm.checkers.coverage.unread_writes import read_keys, unread_writes
+from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.history import READS, History, Operation
 from raftstorm.checkers.invariants import UnhandledExceptions
+from raftstorm.checkers.operations.key_access import read_keys
 from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.checkers.operations.timestamp_order import verdict_of, withhold
 from raftstorm.checkers.replica_agreement import ReplicaAgreement

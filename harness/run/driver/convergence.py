@@ -11,9 +11,9 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.checkers.coverage.unread_writes import Key
 from raftstorm.checkers.events import NEMESIS, NOT_LEADER, Event, EventType
 from raftstorm.checkers.operations.canonical_json import canonical, comparable
+from raftstorm.checkers.operations.key_access import Key
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS

@@ -16,8 +16,8 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.cluster.silences import BULK_READS, Kind, Service, kind_of
-from raftstorm.checkers.coverage.unread_writes import Key, read_keys, written_keys
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS, is_answer
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import Context, Generator, Rng

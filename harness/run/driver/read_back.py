@@ -14,8 +14,8 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.coverage.unread_writes import Key, read_keys, written_keys
 from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Step, fill
 from raftstorm.harness.plugins.generator.base import NS

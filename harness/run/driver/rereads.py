@@ -14,8 +14,8 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.coverage.unread_writes import Key, read_keys, written_keys
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.harness.plugins.client import Invocation, is_read_only
 from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Pending, Step, earlier
 from raftstorm.harness.plugins.generator.from_values import fill

@@ -202,3 +202,11 @@ def test_doctor_waits_for_an_eventual_effect(delay_s, is_ok):
         return [check.ok async for check in script]
 
     assert world.run(main()) == [True, True, is_ok]
+
+
+@pytest.mark.heavy
+def test_a_load_whose_writers_ask_only_standbys_proves_no_outage():
+    case = replace(HEALTHY, shape="primary", standby_error="read-only", workloads=("set",), concurrency=3)
+    verdict = run_case(case, time_limit=40).verdict
+    assert "No write succeeded for 3" in gaps(verdict)["outage"]
+    assert verdict["verdict"] == "valid"
