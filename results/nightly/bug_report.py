@@ -15,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.checkers.counterexample import join_and
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import LOAD, EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
@@ -151,6 +151,9 @@ def _load(evidence: Evidence) -> Iterator[str]:
     kinds = sorted({"delete" if is_delete(op) else op.f for op in evidence.operations})
     nodes = sorted({op.node for op in evidence.operations if op.node}) or ["it"]
     rate = f", about {evidence.options['rate']:g} per second" if number(evidence.options.get("rate")) else ""
+    loads = [number(mapping(event.value).get("per_second")) or 0 for event in evidence.nemesis if event.f == LOAD]
+    if rate and max(loads, default=0) > evidence.options["rate"]:
+        rate += f" and at times {max(loads):g}"
     requests = ", ".join("compare-and-set" if kind == "cas" else kind for kind in kinds)
     yield f"Keep sending requests ({requests}) to {join_and(nodes)}{rate}, and record the responses."
 
@@ -211,17 +214,19 @@ def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
     reproducer = folder.text_of(REPRODUCER)
     if not reproducer:
         return
-    yield escape(f"The test, and how often it fails: {evidence.run.get('shrunk')}.")
+    yield escape(f'The test\'s faults and its rate of failure are "{evidence.run.get("shrunk")}".')
     files = [f"{REPRODUCER}: the options and the faults, as below"]
     for option, content in _FILE_OPTIONS:
         value = evidence.options.get(option)
         is_bundled = option == "system" and ".py" not in str(value)
         if value and not is_bundled:
             files += [f"{portable_path(Path(str(name)))}: {content}" for name in listing(value) or [value]]
-    yield escape(f"It needs raftstorm {evidence.run.get('version')} or later, and these files:")
+    yield escape(f"It needs raftstorm {evidence.run.get('version')} or later, and these files from the reporter:")
     yield _bullets(files)
     yield fenced(f"raftstorm run {REPRODUCER}", "sh")
     yield "The command exits with 1 if the test fails, and with 0 if it passes. Add `--runs 5` to repeat it."
+    if "_when = " in reproducer:
+        yield "The schedule's clock stands still while a fault waits for its `begin_when` or `end_when`."
     yield from (f"<details><summary>{REPRODUCER}</summary>", fenced(reproducer.strip(), "toml"), "</details>")
 
 

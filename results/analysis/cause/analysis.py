@@ -169,7 +169,11 @@ def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[in
     unexplained = [case for case in unexplained if case not in circumstances]
 
     if unexplained:
-        clearest, merged = _merge_into_clearest({case: _cause_from_events(case, evidence) for case in unexplained})
+        # If a check failed even before the first fault, a fault near its later anomalies may be a coincidence.
+        early = [case for case in unexplained if case.operations and not evidence.during(0, case.related.end_ns)]
+        checkers = {case.anomaly.checker for case in early}
+        by_events = {case: _cause_from_events(case, evidence, case.anomaly.checker in checkers) for case in unexplained}
+        clearest, merged = _merge_into_clearest(by_events)
         result.append(_with_context(merged, clearest.suspects(), clearest.related, clearest.shard))
     return result + outages
 
@@ -415,12 +419,13 @@ def _count_similar(circumstance: Circumstance, evidence: Evidence, stale: Set[in
 # 3. Related events
 
 
-def _cause_from_events(case: _Case, evidence: Evidence) -> Cause:
+def _cause_from_events(case: _Case, evidence: Evidence, needs_no_fault: bool) -> Cause:
     """Explains an anomaly by related events or else by a reduced schedule, or says that its cause is not known."""
     if not evidence.nodes:
         return cause(UNKNOWN, [Claim(text="not known: the history does not show what the nodes did", fact=NOT_KNOWN)])
     suspects, miss = case.suspects(), case.miss()
-    claims, schedule = explanation(suspects, case.related, case.shard), evidence.run.get("shrunk")
+    related = case.related._replace(faults=()) if needs_no_fault else case.related
+    claims, schedule = explanation(suspects, related, case.shard), evidence.run.get("shrunk")
     if not claims and schedule and isinstance(schedule, str):
         claims = [Claim(text=f"This run is reduced to: {plain(schedule, 2000)}", fact=REDUCED)]
     elif not claims:
