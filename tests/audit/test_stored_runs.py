@@ -67,7 +67,7 @@ def test_false_statements_of_release_0_7_are_found(name, problem):
         ("huey-lost-job", "worker was shut down gracefully", "was stopped"),
         ("read-committed", "Internal on append1", "the only fault"),
         ("prometheus-refuses-writes", "served no set add in the 80 s after 11.6 s", "of operations served"),
-        ("rsyslog-wrong-gap", "of writes served, longest gap 7.", "of operations served"),
+        ("rsyslog-wrong-gap", "of writes served, longest gap 6.95 s", "of operations served"),
     ],
 )
 def test_what_is_said_instead(name, said, not_said, tmp_path):
