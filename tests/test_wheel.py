@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import os
+import shutil
 import subprocess
 import sys
 import sysconfig
@@ -122,6 +123,23 @@ def wheel(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return build_wheel(ROOT, tmp_path_factory.mktemp("wheel"))
 
 
+@pytest.fixture
+def unzipped(tmp_path: Path) -> Path:
+    """The source as pip unpacks it from a zip archive, with text files for links, and the output of a run."""
+    source = tmp_path / "source"
+    for name in ("raftstorm", "docs", *PACKAGES):
+        outputs = ("runs", "explore", "hunts", "nights") if name == "results" else ()
+        shutil.copytree(ROOT / name, source / name, symlinks=True, ignore=shutil.ignore_patterns("*.pyc", *outputs))
+    for name in ("pyproject.toml", "hatch_build.py", "README.md", ".gitignore"):
+        shutil.copy(ROOT / name, source)
+    for name in PACKAGES:
+        (source / "raftstorm" / name).unlink()
+        (source / "raftstorm" / name).write_text(f"../{name}")
+    (source / "results/runs").mkdir()
+    (source / "results/runs/run.json").touch()
+    return source
+
+
 @pytest.fixture(scope="module")
 def python(wheel: Path, tmp_path_factory: pytest.TempPathFactory) -> Path:
     """A virtual environment with the wheel installed. Dependencies come from the current environment."""
@@ -151,6 +169,13 @@ def test_only_our_own_name_is_taken(wheel: Path) -> None:
     assert "raftstorm/node_image/Dockerfile" in names
 
 
+def test_a_build_does_not_depend_on_links(wheel: Path, unzipped: Path, tmp_path: Path) -> None:
+    with zipfile.ZipFile(wheel) as ours, zipfile.ZipFile(build_wheel(unzipped, tmp_path)) as other:
+        assert sorted(other.namelist()) == sorted(ours.namelist())
+    output_of([sys.executable, "-m", "hatchling", "build", "-t", "wheel:editable"], unzipped)
+    assert all((unzipped / "raftstorm" / name / "__init__.py").is_file() for name in PACKAGES)
+
+
 @pytest.mark.slow
 def test_a_source_distribution_has_everything(wheel: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", tmp_path], cwd=ROOT, check=True)
@@ -163,7 +188,7 @@ def test_output_directories_are_ignored_and_not_packaged() -> None:
     """In a checkout, output directories share results/ with source code."""
     roots = {str(root) for root in (DEFAULT_ROOT, search_store.ROOT, STORES, nightly_store.ROOT)}
     build = tomllib.loads((ROOT / "pyproject.toml").read_text())["tool"]["hatch"]["build"]
-    assert {path.removeprefix("/raftstorm/") for path in build["exclude"]} == roots
+    assert {path.removeprefix("/") for path in build["exclude"] if path.startswith("/results/")} == roots
     assert {line.rstrip("/") for line in (ROOT / ".gitignore").read_text().split() if "results" in line} == roots
 
 

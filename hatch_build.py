@@ -1,0 +1,32 @@
+"""The build hook that puts the top-level source directories into the `raftstorm` package.
+
+A checkout does that with symbolic links, but a zip archive, or Git without `core.symlinks`, turns them into text files.
+Hatch's `sources` option could move the directories too, but it rules out editable installs.
+"""
+
+from pathlib import Path
+from typing import Any
+
+from hatchling.builders.hooks.plugin.interface import BuildHookInterface
+
+PACKAGES = ("checkers", "harness", "node_image", "results", "workloads")
+
+
+class SubpackagesHook(BuildHookInterface):
+    def initialize(self, version: str, build_data: dict[str, Any]) -> None:
+        for package in PACKAGES:
+            if version == "editable":
+                self._restore_link(package)
+            else:
+                build_data["force_include"].update(self._files(package))
+
+    def _restore_link(self, package: str) -> None:
+        link = Path(self.root, "raftstorm", package)
+        if not link.is_dir():
+            link.unlink(missing_ok=True)
+            link.symlink_to(f"../{package}")
+
+    def _files(self, package: str) -> dict[str, str]:
+        """Maps each file that is not excluded to its path in the wheel."""
+        files = [str(path.relative_to(self.root)) for path in Path(self.root, package).rglob("*") if path.is_file()]
+        return {file: f"raftstorm/{file}" for file in sorted(files) if not self.build_config.path_is_excluded(file)}
