@@ -5,6 +5,8 @@ from __future__ import annotations
 import os
 import sys
 from importlib import import_module
+from importlib.machinery import SourceFileLoader
+from importlib.util import module_from_spec, spec_from_file_location
 from inspect import isfunction
 from pathlib import Path
 from types import ModuleType
@@ -73,8 +75,14 @@ def _import(source: str) -> ModuleType:
         sys.path.append(directory)  # last, so that neighbouring files do not shadow installed libraries
     if not is_file:
         return import_module(source)
-    module = sys.modules[module_name(source)] = ModuleType(module_name(source))
-    module.__file__ = str(path)
+    return execute_file(module_name(source), path)
+
+
+def execute_file(name: str, path: Path) -> ModuleType:
+    """Runs a user's file as a module. It bypasses the bytecode cache, which can miss an edit within one second."""
+    spec = spec_from_file_location(name, path, loader=SourceFileLoader(name, str(path)))
+    assert spec is not None
+    module = sys.modules[name] = module_from_spec(spec)  # dataclasses look their module up
     exec(compile(path.read_bytes(), path, "exec", dont_inherit=True), vars(module))
     return module
 

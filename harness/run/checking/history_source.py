@@ -5,7 +5,6 @@ from __future__ import annotations
 import sys
 from collections.abc import Mapping, Sequence
 from pathlib import Path
-from types import ModuleType
 from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from raftstorm.checkers.catalog.model_catalog import MAELSTROM_WORKLOADS, Model, UnknownModel, resolve_model
@@ -83,17 +82,14 @@ def load_model(model: AnyModel | Path) -> Model:
 
 def _execute(path: Path, kind: str, error_type: type[ValueError]) -> Any:
     from raftstorm.checkers.catalog.custom_model import describe_exception
+    from raftstorm.harness.plugins.system_loader import execute_file
 
     if not path.is_file():
         raise error_type(f"There is no {kind} file {path}.")
-    module = ModuleType(f"raftstorm_{kind}_{path.stem}")
-    module.__file__ = str(path)
-    sys.modules[module.__name__] = module  # dataclasses look their module up
     sys.path.append(directory := str(path.resolve().parent))
     try:
-        exec(compile(path.read_bytes(), path, "exec", dont_inherit=True), vars(module))
+        return execute_file(f"raftstorm_{kind}_{path.stem}", path)
     except (Exception, SystemExit) as error:
         raise error_type(f"Cannot load {path}: {describe_exception(error)}.") from error
     finally:
         sys.path.remove(directory)
-    return module
