@@ -22,6 +22,7 @@ from typing import TYPE_CHECKING, Any
 from raftstorm.checkers.formatting.exception_text import describe_exception, package_of
 from raftstorm.harness.errors import BadInput, RaftstormError
 from raftstorm.harness.plugins import system_loader
+from raftstorm.harness.plugins.install_advice import missing_library_advice
 from raftstorm.old_names import adapt
 
 if TYPE_CHECKING:
@@ -151,7 +152,7 @@ def _remember(module: str) -> None:
 
 def describe(error: BaseException) -> str:
     """Describes an exception in one line, pointing at plug-in code if any was involved."""
-    return describe_exception(error, _packages)
+    return describe_exception(error, _packages) + missing_library_advice(error)
 
 
 def raised_by_plugin(error: BaseException) -> bool:

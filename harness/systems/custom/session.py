@@ -14,6 +14,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.exception_text import describe_exception, package_of
+from raftstorm.harness.plugins.install_advice import missing_library_advice
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Transactions
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response
@@ -64,7 +65,8 @@ class ClientErrors:
     """The run's nodes, which every instance of the class can address."""
 
     def describe(self, error: BaseException) -> str:
-        return mask(describe_exception(error, self._packages() - {"raftstorm"}), foreign=True)
+        description = describe_exception(error, self._packages() - {"raftstorm"})
+        return mask(description, foreign=True) + missing_library_advice(error)
 
     def is_bug(self, error: BaseException) -> bool:
         """Returns True for an error such as a NameError that does not come from within a third-party library."""

@@ -35,6 +35,7 @@ from raftstorm.harness.execution.batch.dask.worker import source_fingerprint
 from raftstorm.harness.execution.batch.local_executors import ThreadExecutor
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.plugins.backend import Backend
+from raftstorm.harness.plugins.install_advice import install_command
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.results.storage.errors import StoreError
@@ -44,7 +45,7 @@ try:
 
     from raftstorm.harness.execution.batch.dask import worker
 except ImportError as error:
-    raise CannotRun("--workers requires Dask, which is not installed: pip install distributed.") from error
+    raise CannotRun(f"--workers requires Dask, which is not installed: `{install_command('distributed')}`.") from error
 
 CONNECT_TIMEOUT_S: Final = 10
 POLL_INTERVAL_S: Final = 1.0

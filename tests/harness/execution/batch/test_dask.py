@@ -21,6 +21,7 @@ import pytest
 
 from raftstorm.harness.backends.selection import load_backend
 from raftstorm.harness.errors import RaftstormError
+from raftstorm.harness.plugins.install_advice import install_command
 from raftstorm.harness.plugins.node.bundle import shipped_source
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.nightly.reader import read_entries
@@ -256,7 +257,7 @@ def test_dask_not_installed(monkeypatch: pytest.MonkeyPatch, capsys: pytest.Capt
     monkeypatch.delitem(sys.modules, "raftstorm.harness.execution.batch.dask.executor", raising=False)
     assert command("nightly", "night.toml", "--workers", "tcp://127.0.0.1:8786") == 3
     assert capsys.readouterr().err == (
-        "raftstorm: --workers requires Dask, which is not installed: pip install distributed.\n"
+        f"raftstorm: --workers requires Dask, which is not installed: `{install_command('distributed')}`.\n"
     )
 
 

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from raftstorm.harness.plugins.install_advice import install_command
 from raftstorm.harness.plugins.system import Definite, Indefinite
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.command import command
@@ -102,5 +103,5 @@ def test_without_the_extra(monkeypatch: pytest.MonkeyPatch, capsys: pytest.Captu
         monkeypatch.delitem(sys.modules, name)
     assert command("run", "--system", "rabbitmq") == 3
     assert capsys.readouterr().err == (
-        "raftstorm: --system rabbitmq needs pamqp, which is not installed: pip install pamqp.\n"
+        f"raftstorm: --system rabbitmq needs pamqp, which is not installed: `{install_command('pamqp')}`.\n"
     )
