@@ -63,6 +63,7 @@ RECENT_NS: Final = 10_000_000_000
 MAX_REPORTED: Final = 10
 _SIGNALLED: Final = 128
 """Shells and container engines add this to the number of the signal that ended a process."""
+_ABORTED: Final = _SIGNALLED + 6
 _SIGNALS: Final = {
     1: "HUP", 2: "INT", 3: "QUIT", 4: "ILL", 5: "TRAP", 6: "ABRT", 7: "BUS", 8: "FPE", 9: "KILL",
     11: "SEGV", 13: "PIPE", 14: "ALRM", 15: "TERM", 24: "XCPU", 25: "XFSZ", 31: "SYS",
@@ -405,10 +406,12 @@ def _limit_crashes(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
 
 
 def exit_advice(results: Iterable[Result]) -> list[str]:
-    """Returns a remark on how to declare an exit, if a server has crashed with an ordinary exit code."""
+    """Returns a remark on how to declare an exit, if a server has crashed with an ordinary exit code.
+
+    SIGABRT counts as one, because runtimes such as .NET abort on any unhandled exception."""
     exit_results = [result for result in results if result.checker == NAME]
     codes = [crash.details["exit_code"] for result in exit_results for crash in result.anomalies]
-    ordinary = [code for code in codes if code is not None and code < _SIGNALLED]
+    ordinary = [code for code in codes if code is not None and (code < _SIGNALLED or code == _ABORTED)]
     if not ordinary:
         return []
     return [f"If the server exits by design, add {ordinary[0]} to the client's expected_exit_codes."]

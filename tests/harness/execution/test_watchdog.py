@@ -118,6 +118,7 @@ def test_a_start_that_fails_just_before_its_healing_is_verified_is_repeated(star
         ({"restart": "always"}, ["db"], 1, 40, None),
         ({"restart": "always"}, ["db"], 1, 5, None),
         ({"restart": "always"}, ["db"], 139, 15, None),
+        ({"restart": "always"}, ["db"], 134, 15, None),
         ({"restart": "always"}, ["cache"], 1, 15, None),
         ({"restart": "always"}, [], 1, 15, None),  # it keeps data
         ({"restart": "on-failure"}, ["db"], 0, 15, None),
