@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import os
+import re
 import resource
 import shutil
 import signal
@@ -106,6 +107,16 @@ nodes = ["n2"]
 share = 0.03
 """
 
+CLIENT: Final = """\
+from raftstorm.client import Client
+
+class InMemory(Client):
+    values = {}
+    def connect(self): pass
+    def read(self, key): return self.values.get(key)
+    def write(self, key, value): self.values[key] = value
+"""
+
 
 def test_a_run(tmp_path: Path, name: str, podman: Podman) -> None:
     """Covers firewall faults, and resource limits, which need Podman's own API."""
@@ -126,3 +137,24 @@ def test_a_run(tmp_path: Path, name: str, podman: Podman) -> None:
     assert "trouble" not in result
     with closing(docker.DockerClient(podman.url)) as engine:
         assert leftovers(engine, name) == []
+
+
+def test_blocking_outbound_connections_opens_only_the_resolver(
+    tmp_path: Path, name: str, node_image: str, podman: Podman
+) -> None:
+    """Podman's resolver is on the gateway, whose other ports belong to the host."""
+    try_host = "bash -c \": < /dev/tcp/$$(ip route | awk '/default/ {print $$3}')/9\""
+    script = f"{try_host}; getent hosts db && exec python3 -m http.server 80"
+    services = {
+        "web": {"image": node_image, "command": ["sh", "-c", script], "depends_on": ["db"]},
+        "db": {"image": node_image, "command": ["sleep", "infinity"]},
+    }
+    (tmp_path / "compose.yml").write_text(json.dumps({"services": services}))
+    (tmp_path / "system.py").write_text(CLIENT)
+    arguments = ["run", "--compose=compose.yml", "--system=system.py", "--services=web:80", "--block-outbound"]
+    arguments += ["--nemesis=none", "--time-limit=3", "--name", name]
+    code, out, err = finish(
+        start(tmp_path, *arguments, through=podman.through, environment={"DOCKER_HOST": podman.url})
+    )
+    assert code == 0, out + err
+    assert re.search(r"web was blocked from reaching [\d.]+:9$", out + err, re.MULTILINE), out + err

@@ -24,6 +24,7 @@ _MAX_LISTED: Final = 10
 _LOG: Final = f"{IMAGE.logs}/outbound"
 # Rejects new connections to anything outside the subnet, and to the gateway, which is the engine's host.
 # Responses may pass the gateway, because published ports are reached through it.
+# Docker's resolver has a loopback address. Podman's is on the gateway, where only its port is opened.
 _REJECT: Final = """
 set -e
 gateway=$(ip route | awk '$1 == "default" {print $3}') subnet=$(ip route | awk '/scope link/ {print $1; exit}')
@@ -35,13 +36,18 @@ iptables-restore --noflush <<END
 -A outbound -p tcp -j REJECT --reject-with tcp-reset
 -A outbound -j REJECT
 COMMIT
-END"""
+END
+resolver=127.0.0.11
+if grep -qxF "nameserver $gateway" /etc/resolv.conf; then
+    resolver=$gateway
+    for protocol in udp tcp; do iptables -I outbound -d $resolver -p $protocol --dport 53 -j RETURN; done
+fi"""
 # Writes each rejected destination to _LOG once, if the kernel has NFLOG. It logs DNS lookups too: the engine's
 # resolver usually forwards from this namespace, so an outside name never becomes an address.
 # From each line of tcpdump, awk takes the name in a DNS query, which "? " marks, or else the destination address.
 _LOG_REJECTED: Final = rf"""
 iptables -I outbound -j NFLOG --nflog-group 92 --nflog-threshold 1 || exit 0
-iptables -t mangle -A OUTPUT -d 127.0.0.11 -p udp --dport 53 -j NFLOG --nflog-group 92 --nflog-threshold 1
+iptables -t mangle -A OUTPUT -d $resolver -p udp --dport 53 -j NFLOG --nflog-group 92 --nflog-threshold 1
 mkdir -p {IMAGE.logs}
 tcpdump -lnt --immediate-mode -Z root -i nflog:92 2>{_LOG}.status |
     awk -W interactive '{{to = /\? / ? $(NF - 1) : $4}} !seen[to]++ {{print to}}' >{_LOG} 2>&1 &
@@ -52,7 +58,7 @@ _HOST: Final = r"((?:[a-z0-9_-]+\.)+[a-z]{2,}|(?:\d{1,3}\.){3}\d{1,3})"
 _URL: Final = re.compile(rf"://(?:[^\s/]*@|[^\s/:]*:\S*@)?{_HOST}(?=(?::\d+)?(?:[/?#,;\s]|$))")
 _ADDRESS: Final = re.compile(rf"(?:^|,)\s*{_HOST}(?::\d+)?(?=,|$)")
 _ADDRESS_SETTING: Final = re.compile(r"(host(name)?|addr(ess)?|server|endpoint|broker|url|uri|domain|relay)(e?s)?$")
-_LOCAL: Final = re.compile(r"127\..*|0\.0\.0\.0|.*\.(localhost|arpa)")
+_LOCAL: Final = re.compile(r"127\..*|0\.0\.0\.0|.*\.(localhost|arpa|dns\.podman)")
 
 
 def services_to_block(project: Project, *, block_all: bool) -> list[str]:
