@@ -10,19 +10,21 @@ from pathlib import Path
 from typing import Final
 
 import click
+import msgspec
 
 from raftstorm.harness.backends.compose import Project, read_project
-from raftstorm.harness.backends.compose.cli import ALL_PROFILES, default_override, resolve
+from raftstorm.harness.backends.compose.cli import ALL_PROFILES, discover_overrides, resolve
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
-from raftstorm.harness.cli.topology_table import GUESS_ADVICE, format_topology
+from raftstorm.harness.cli.topology_table import format_topology
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.node.layout import DeclaredPorts
-from raftstorm.harness.plugins.topology import Selector, Topology
+from raftstorm.harness.plugins.topology import Selector, Topology, TopologyNode
+from raftstorm.results.storage.untrusted_values import plain
 
 CLIENT: Final = '''\
 """The client that raftstorm uses to test this system. See `raftstorm docs test-your-system`."""
@@ -171,17 +173,17 @@ EXPERIMENT: Final = """\
 # time-limit = 120
 """
 NIGHT: Final = """\
-# The tests of `raftstorm nightly night.toml`. A cell takes the options of `raftstorm run`.
+# The tests of `raftstorm nightly night.toml`. A cell's own options override those of its experiment.
 budget = "2h"
 
 [[cell]]
 name = "faults"
-{system}
+experiment = "raftstorm.toml"
 nemesis = [{partition}"kill", "pause"]  # one cell for each, such as faults/kill
 
 [[cell]]
 name = "search"
-{system}
+experiment = "raftstorm.toml"
 explore = "30m"
 """
 NEXT_STEPS: Final = """
@@ -191,12 +193,9 @@ Fill in system.py, then run:
 
 To test every night on GitHub, copy the recipe. `raftstorm docs nightly` has its settings, and other CI systems:
   mkdir -p .github/workflows && cp {recipe} .github/workflows/nightly.yml"""
-APPLICATION_ADVICE: Final = "Correct any wrong guess in the `services` lines of the TOML files."
-NO_SERVICES: Final = "# services = []  # the nodes; `raftstorm doctor` prints this line if they must be stated"
-COMMENTS: Final = {
-    "services": "  # these get faults, and clients call the one with a port",
-    "block-outbound": "  # remove this line if the services must reach anything outside the test",
-}
+ADVICE: Final = "Correct any wrong guess in the `services` line of raftstorm.toml."
+BLOCK_OUTBOUND: Final = "block-outbound = true  # remove this line if the services must reach anything outside the test"
+SERVICES_COMMENT: Final = '# These services or roles get faults. To choose where clients connect, write "NAME:PORT".'
 CLUSTER_OPERATIONS: Final = (
     'operations = ("read", "write")  # also "cas", "status", "set_add" with "set_read", and others'
 )
@@ -228,16 +227,16 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
 
     # An application whose clients call a data store directly gets the template of a database instead.
     is_application = project.application is not None and not any(map(project.is_store, topology.client_nodes))
-    if is_application and not project.selected:  # the nodes were inferred, so write them down for the user to correct
-        service_entries = [*_role_entries(topology), *service_entries]
+    if not project.selected:  # the nodes were inferred, so write them down for the user to correct
+        service_entries = [*_inferred_entries(project, topology, with_ports=is_application), *service_entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
     system = _system_file(client, ports, is_service=client_service is not None, is_application=is_application)
-    files = {"system.py": system, **_option_files(path, overrides, service_entries, topology)}
+    files = {"system.py": system, **_option_files(project, overrides, service_entries)}
     if all(Path(name).exists() for name in files):
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
 
-    advice = APPLICATION_ADVICE if is_application else GUESS_ADVICE
-    echo(format_topology(topology, project.others, advice) + "\n")
+    marked = Topology(_with_inferences_as_guesses(node, project) for node in topology)
+    echo(format_topology(marked, project.others, ADVICE) + "\n")
     if overrides:
         echo(f"Merged {', '.join(overrides)} into {path}.")
     if client:
@@ -263,36 +262,56 @@ def _system_file(client: str | None, ports: str, *, is_service: bool, is_applica
 def _overrides(path: str, named: tuple[str, ...]) -> list[str]:
     """Returns the compose files to merge into the first, relative to it.
 
-    As with Compose itself, the default override file applies only if no other is named."""
-    if not named and (usual := default_override(path)):
-        return [usual]
+    Like Compose itself, this looks for files only if no other is named."""
+    if not named:
+        return discover_overrides(path)
     return [os.path.relpath(file, os.path.dirname(path) or ".") for file in named]
 
 
-def _option_files(path: str, overrides: list[str], service_entries: list[str], topology: Topology) -> dict[str, str]:
+def _option_files(project: Project, overrides: list[str], service_entries: list[str]) -> dict[str, str]:
     """Returns the texts of raftstorm.toml and night.toml, by file name."""
-    options = {"compose": path, "compose-override": overrides, "services": service_entries, "system": "system.py"}
-    lines = {key: f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value}
-    lines["block-outbound"] = "block-outbound = true"
-    commented = [line + COMMENTS.get(key, "") for key, line in lines.items()]
-    if not service_entries:
-        commented.append(NO_SERVICES)
-    partition = '"partition", ' if len(topology.names) > 1 else ""
+    options = {"compose": project.path, "compose-override": overrides, "system": "system.py"}
+    lines = [f"{key} = {json.dumps(value, ensure_ascii=False)}" for key, value in options.items() if value]
+    services = f"services = {json.dumps(service_entries)}"
+    lines += [BLOCK_OUTBOUND, "", SERVICES_COMMENT, services if project.selected else f"{services}  # a guess"]
+    if project.others:
+        lines.append("# Not listed, and so without faults:")
+        lines += [f'#   "{name}": {plain(reason, 200)}' for name, reason in project.others.items()]
     return {
-        "raftstorm.toml": EXPERIMENT.format(system="\n".join(commented)),
-        "night.toml": NIGHT.format(system="\n".join(lines.values()), partition=partition),
+        "raftstorm.toml": EXPERIMENT.format(system="\n".join(lines)),
+        "night.toml": NIGHT.format(partition='"partition", ' if len(project.nodes) > 1 else ""),
     }
 
 
-def _role_entries(topology: Topology) -> list[str]:
-    """Returns a `services` entry for each role, beginning with the one that clients call."""
-    service_entries: dict[str, str] = {}
-    roles = [node.role for node in topology]
+def _inferred_entries(project: Project, topology: Topology, *, with_ports: bool) -> list[str]:
+    """Returns the `services` entries for a topology, beginning with those that clients call.
+
+    A cluster's entries do not say where clients connect while that is in doubt, so that runs still try other ports."""
+    has_tiers = topology.client_nodes != topology.names
+    marks_clients = with_ports or (has_tiers and not _is_port_in_doubt(project, topology))
+    by_role: dict[str, list[Selector]] = {}
     for node in sorted(topology, key=lambda node: not node.clients):
-        name = node.role if roles.count(node.role) > 1 else node.name
-        port = next(iter(node.client_ports), None)
-        service_entries.setdefault(name, str(Selector(name, clients=node.clients, port=port)))
-    return list(service_entries.values())
+        port = next(iter(node.client_ports), None) if with_ports else None
+        by_role.setdefault(node.role, []).append(Selector(node.name, clients=node.clients and marks_clients, port=port))
+    entries: list[Selector] = []
+    for role, members in by_role.items():
+        # A role's name also covers replicas that are added later. It needs one port, and must select no other service.
+        as_role = {member._replace(name=role) for member in members}
+        is_whole_role = project.inferred_roles.get(role) == [member.name for member in members]
+        entries += as_role if len(members) > 1 and len(as_role) == 1 and is_whole_role else members
+    return [str(entry) for entry in entries]
+
+
+def _with_inferences_as_guesses(node: TopologyNode, project: Project) -> TopologyNode:
+    """Marks whatever the user has not stated, however strong the evidence in the file is."""
+    stated = project.selected.get(node.name, Selector(node.name))
+    has_replicas = list(project.roles.values()).count(node.role) > 1
+    is_inferred = {
+        "role": has_replicas and not stated.role,
+        "port": node.clients and not stated.port,
+        "faults": not project.selected,
+    }
+    return msgspec.structs.replace(node, guessed=[aspect for aspect in is_inferred if is_inferred[aspect]])
 
 
 def _is_service(client: str, compose: str, overrides: list[str]) -> bool:
@@ -317,11 +336,14 @@ def _ports_line(project: Project, topology: Topology) -> str:
     if not ports:
         return "()  # fill in, for example (8500,)"
     # A port that is only a guess is left out, because once it is written down, no other port is tried.
-    has_other_ports = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
-    is_ambiguous = has_other_ports and not project.selected
-    if is_ambiguous or any(node.connection_guessed for node in topology):
+    if _is_port_in_doubt(project, topology):
         return f"()  # {ports} is tried first, and then the services' other ports"
     return str(ports)
+
+
+def _is_port_in_doubt(project: Project, topology: Topology) -> bool:
+    has_other_ports = any(len(find_ports(project, name).candidates) > 1 for name in topology.client_nodes)
+    return (has_other_ports and not project.selected) or any(node.connection_guessed for node in topology)
 
 
 def _create(name: str, text: str) -> None:

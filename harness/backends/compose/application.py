@@ -133,9 +133,8 @@ class Stack:
         for name in with_tool_image:
             service = self._services[name]
             is_celery_dashboard = "flower" in arguments(service)  # it runs from the application's own image
-            if vendor(service) not in application_vendors or is_celery_dashboard:
-                descriptions[name] = "a tool"
-            elif not self._uses_store(name):  # with a store, acme/admin-ui beside acme/api is part of the application
+            # With a store, acme/admin-ui beside acme/api is part of the application.
+            if vendor(service) not in application_vendors or is_celery_dashboard or not self._uses_store(name):
                 descriptions[name] = "a tool (guess)"
         return descriptions
 

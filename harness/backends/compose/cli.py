@@ -44,11 +44,40 @@ def compose_command() -> list[str]:
     raise CannotRun("--compose needs Docker Compose: install the `docker compose` plug-in or `docker-compose`.")
 
 
-def default_override(path: str) -> str | None:
-    """Returns the name of the file that Compose merges into this one by convention, if it exists."""
-    file = Path(path)
-    names = [f"{file.stem}.override{suffix}" for suffix in (file.suffix, ".yml", ".yaml")]
-    return next((name for name in names if (file.parent / name).is_file()), None)
+def discover_overrides(path: str) -> list[str]:
+    """Returns the files that `docker compose up` would merge into this one, relative to it. Raises BadInput."""
+    _check_file(path)
+    file = Path(os.path.abspath(path))
+    variables = dict(os.environ)
+    if "COMPOSE_FILE" in _read_text(file.with_name(".env")):
+        variables = _read_dotenv(compose_command(), path) | variables
+    first, *others = variables.get("COMPOSE_FILE", "").split(variables.get("COMPOSE_PATH_SEPARATOR") or os.pathsep)
+    for directory in (file.parent, Path.cwd()):
+        if (directory / first).resolve() == file.resolve():
+            return [os.path.relpath(directory / name, file.parent) for name in others if name]
+    return once_per_search(("overrides", file), lambda: _default_overrides(file))
+
+
+def _default_overrides(file: Path) -> list[str]:
+    """Asks Compose which of the neighbouring override files it reads, since that depends on its version.
+
+    Its output names no files. So it gets stand-ins with the same names, each of which defines one numbered service."""
+    candidates = sorted(each.name for each in file.parent.glob("*.override.*") if each.is_file())
+    if not candidates:
+        return []
+    names = {f"file{number}": name for number, name in enumerate([file.name, *candidates])}
+    with tempfile.TemporaryDirectory(prefix="raftstorm-compose-") as parent:
+        directory = Path(parent, "project")
+        directory.mkdir()
+        # If `file` has no default name, Compose searches the parent directories. The last stand-in ends that search.
+        for service, name in {**names, "parent": "../compose.yaml"}.items():
+            (directory / name).write_text(json.dumps({"services": {service: {"image": "probe"}}}))
+        environment = {name: value for name, value in os.environ.items() if not name.startswith("COMPOSE_")}
+        command = [*compose_command(), "config", "--services"]
+        result = subprocess.run(command, cwd=directory, env=environment, capture_output=True, text=True)
+    if result.returncode != 0:
+        raise BadInput(f"Compose cannot choose the files to merge into {file.name}: {_describe_error(result.stderr)}.")
+    return [name for service, name in names.items() if service in result.stdout.split() and name != file.name]
 
 
 def resolve(
@@ -117,7 +146,8 @@ def _config(
     if result.returncode != 0:
         is_compose_1 = any(phrase in stderr for phrase in _COMPOSE_1_ERRORS)
         advice = ". This is Compose 1; if the file is valid, install a newer Compose" if is_compose_1 else ""
-        raise BadInput(f"Compose rejected {path}: {_describe_error(stderr)}{advice}.")
+        merged = f", merged with {', '.join(each.name for each in overrides)}" if overrides else ""
+        raise BadInput(f"Compose rejected {path}{merged}: {_describe_error(stderr)}{advice}.")
     return _replace(yaml.load(result.stdout, _Loader) or {}, "$$", "$"), stderr
 
 

@@ -376,7 +376,7 @@ class ComposeCluster(DockerCluster):
         yield from self._client_notices()
         for name in sorted(project.others.keys() - project.services.keys()):
             yield f"{name} is {project.others[name]}"  # such as "left out by --services"
-        if override := project.unread_override:
+        for override in project.unread_overrides:
             yield f"warning: {override} is not read, unlike under Compose: add --compose-override {override}"
         yield from outbound.notices(project, self._firewalled)
         if self._faulty_disks and self._diskless:

@@ -20,9 +20,17 @@ from itertools import permutations
 from pathlib import PurePosixPath
 
 from raftstorm.harness.backends.compose.application import Stack
-from raftstorm.harness.backends.compose.cli import ALL_PROFILES, default_override, resolve
+from raftstorm.harness.backends.compose.cli import ALL_PROFILES, discover_overrides, resolve
 from raftstorm.harness.backends.compose.compose_file import ComposeFile, parse_file
-from raftstorm.harness.backends.compose.roles import UNREFERENCED, find_outsiders, forwards_to, needs, settle_outsiders
+from raftstorm.harness.backends.compose.roles import (
+    UNREFERENCED,
+    find_outsiders,
+    forwards_to,
+    needs,
+    settle_outsiders,
+    shares_only_image,
+    stem,
+)
 from raftstorm.harness.backends.compose.service_definition import Config, Service, Volume, parse_service
 from raftstorm.harness.backends.compose.software import KNOWN, Tier, identify
 from raftstorm.harness.backends.compose.subnet import Subnet, plan_subnet
@@ -56,8 +64,10 @@ class Project:
     """The service that is the client program. It is in `services`, but starts only when a run asks for it."""
     application: Stack | None = field(default=None, compare=False)
     """The structure of an application's file. It is None for a cluster's."""
-    unread_override: str | None = None
-    """The name of a file that `docker compose up` would merge, but that the user has not named."""
+    unread_overrides: tuple[str, ...] = ()
+    """The files that `docker compose up` would merge, but that the user has not named."""
+    inferred_roles: Mapping[str, list[str]] = field(default_factory=dict)
+    """The services that each role's name selects in `--services`."""
 
     @property
     def supporting(self) -> list[str]:
@@ -188,10 +198,17 @@ def read_project(
         for name, service in project.services.items()
         if name not in project.supporting
     }
-    conventional_override = default_override(path)
-    is_named = conventional_override in [os.path.basename(name) for name in overrides]
-    unread = None if is_named else conventional_override
-    return replace(project, services={**project.services, **with_variables}, unread_override=unread)
+    unread = _unread_overrides(path, overrides)
+    return replace(project, services={**project.services, **with_variables}, unread_overrides=unread)
+
+
+def _unread_overrides(path: str, overrides: Sequence[str]) -> tuple[str, ...]:
+    try:
+        discovered = discover_overrides(path)
+    except BadInput:  # then Compose, too, works only with named files
+        return ()
+    named = [os.path.basename(name) for name in overrides]
+    return tuple(name for name in discovered if os.path.basename(name) not in named)
 
 
 def _with_client(project: Project, config: Config, name: str) -> Project:
@@ -223,6 +240,7 @@ def parse_project(path: str, config: Config, nodes: Sequence[str] = (), unset_va
         others=choice.why_not_nodes(),
         subnet=plan_subnet(path, config, choice.running),
         application=Stack(choice.running) if file.is_application else None,
+        inferred_roles={role: file.members(role) for role in file.roles},
     )
 
 
@@ -323,8 +341,18 @@ class _NodeChoice:
         for names in self._file.roles.values():
             if len(names) == 2 and any(self._is_pipeline(*pair) for pair in permutations(names)):
                 role_of |= {name: name for name in names}
+            else:
+                role_of |= {name: stem(name) for name in names if self._runs_other_program(name, names)}
         role_of |= {name: entry.role for name, entry in self.selectors.items() if entry.role}
         return {name: role_of[name] for name in self.nodes}
+
+    def _runs_other_program(self, name: str, alike: Sequence[str]) -> bool:
+        """Returns True if a service only shares an image with those of the `alike` to which the user sends clients.
+
+        As their replica, it would have to listen on their port."""
+        services = self._file.services
+        serving = [other for other in alike if other in self.selectors and self.selectors[other].clients]
+        return bool(serving) and all(shares_only_image(services[other], services[name]) for other in serving)
 
     def _is_pipeline(self, entry: str, other: str) -> bool:
         """Returns True for two servers, such as brokers, of which the first only passes its clients' data on."""

@@ -13,6 +13,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Collection, Mapping
+from dataclasses import replace
 from itertools import chain
 from typing import Final
 
@@ -126,6 +127,13 @@ def forwards_to(entry: Service, other: Service) -> bool:
     return not is_named_as_replica and entry.name not in needs(other, {entry.name: entry})
 
 
+def shares_only_image(server: Service, other: Service) -> bool:
+    """Returns True if `other` has another command, and no name, port or setting suggests a replica of `server`."""
+    if arguments(server) == arguments(other) or identify(other).port or set(server.ports) & set(other.ports):
+        return False
+    return forwards_to(server, replace(other, depends_on={}))  # a worker, too, may wait for the server
+
+
 def _peer_settings(source: Service, target: Service) -> set[str]:
     """Returns the names of the settings of `source` that list the addresses of `target` and of a third service."""
     lists = {key: set(re.findall(r"([\w.-]+):\d", value)) - source.host_names for key, value in settings(source)}
@@ -145,6 +153,10 @@ def find_jobs(services: Mapping[str, Service]) -> set[str]:
     return awaited_jobs(services) | {name for name, each in services.items() if not each.ports and has_job_name(name)}
 
 
+def _job_reasons(services: Mapping[str, Service]) -> dict[str, str]:
+    return dict.fromkeys(find_jobs(services), "a job (guess)") | dict.fromkeys(awaited_jobs(services), "a job")
+
+
 def may_be_job(name: str, services: Mapping[str, Service], nodes: Collection[str]) -> bool:
     """Returns False if the file shows that a supporting service keeps running."""
     service = services[name]
@@ -159,8 +171,8 @@ def may_be_job(name: str, services: Mapping[str, Service], nodes: Collection[str
 
 def find_outsiders(services: Mapping[str, Service], roles: Mapping[str, list[str]]) -> dict[str, str]:
     """Returns the services of a cluster that get no faults by default, each with the reason."""
-    reasons = dict.fromkeys(find_jobs(services), "a job")
-    reasons |= {name: "a tool" for name, service in services.items() if identify(service).tier == Tier.TOOL}
+    reasons = _job_reasons(services)
+    reasons |= {name: "a tool (guess)" for name, service in services.items() if identify(service).tier == Tier.TOOL}
     needed = {name for service in services.values() for name in needs(service, services)}
     for name, service in services.items():
         is_alone_in_role = [name] in roles.values()
@@ -179,7 +191,7 @@ def settle_outsiders(services: Mapping[str, Service], guessed: dict[str, str]) -
     If that would leave no node, only the jobs are kept of the guesses. If that leaves none either, no guess is."""
     certain = {name: f"shares the network of {s.network_of}" for name, s in services.items() if s.network_of}
     certain |= {name: "it has no network" for name, service in services.items() if service.offline}
-    only_jobs = dict.fromkeys(find_jobs(services), "a job")
+    only_jobs = _job_reasons(services)
     for outsiders in (guessed | certain, only_jobs | certain):
         if any(name not in outsiders for name in services):
             return outsiders

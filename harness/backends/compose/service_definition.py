@@ -102,6 +102,8 @@ class Service:
     """True if all of its networks are `internal`, so that it cannot reach the outside."""
     depends_on: Mapping[str, str]
     """The condition to wait for, by service."""
+    optional_dependencies: frozenset[str]
+    """Those with `required: false`."""
     healthcheck: Config
     """The settings that override the image's health check, in the format of the Docker API."""
     restart_policy: RestartPolicy
@@ -167,6 +169,9 @@ def parse_service(name: str, project: Config) -> Service:
         offline=config.get("network_mode") == "none",
         internal=_is_internal(config, project),
         depends_on=_dependencies(config, project),
+        optional_dependencies=frozenset(
+            name for name, setting in config.get("depends_on", {}).items() if not setting.get("required", True)
+        ),
         healthcheck=_healthcheck(config.get("healthcheck") or {}),
         restart_policy=_restart_policy(config),
         stop_signal=str(config.get("stop_signal") or "") or None,

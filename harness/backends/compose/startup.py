@@ -58,6 +58,8 @@ class Startup:
             pair for container in containers.values() for pair in container.service.depends_on.items()
         }
         """The pairs of a service and a condition, such as HEALTHY, that some other service waits for."""
+        self._failed: set[str] = set()
+        """The optional services whose failure has been reported."""
 
     async def run(self) -> None:
         """Starts all services. Raises BadInput or CannotRun for the first one that fails."""
@@ -76,7 +78,8 @@ class Startup:
         await self._raise_if_exited()
         began = time.monotonic()
         for name, timeout_s in self._job_timeouts_s.items():
-            await self._wait_job(name, began, timeout_s)
+            if name not in self._failed:
+                await self._wait_job(name, began, timeout_s)
         self.done = True
 
     @property
@@ -87,7 +90,17 @@ class Startup:
         """Reports a service that failed after it seemed ready, and for which a hook or a service might wait in vain."""
         for name, container in self._containers.items():
             if self._ready[name].is_set() and (code := await container.exit_code()):
-                raise await self._error(name, f"exited with code {code}")
+                self._raise_unless_optional(name, await self._error(name, f"exited with code {code}"))
+
+    def _raise_unless_optional(self, name: str, error: StartFailed) -> None:
+        """Only warns of the failure of a supporting service if all that depend on it have `required: false`."""
+        dependents = [each.service for each in self._containers.values() if name in each.service.depends_on]
+        is_optional = dependents and all(name in service.optional_dependencies for service in dependents)
+        if name in self._nodes or not is_optional:
+            raise error
+        if name not in self._failed:
+            self._failed.add(name)
+            self._notify(f"warning: an optional dependency failed. {error}")
 
     async def wait_started(self) -> None:
         for name in self._nodes:
@@ -113,7 +126,10 @@ class Startup:
             await events[dependency].wait()
         await self._start(name)
         self._started[name].set()
-        await self._wait_ready(name)
+        try:
+            await self._wait_ready(name)
+        except StartFailed as error:
+            self._raise_unless_optional(name, error)
         self._ready[name].set()
 
     async def _start(self, name: str) -> None:

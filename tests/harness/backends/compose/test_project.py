@@ -253,5 +253,5 @@ def test_an_override_file_is_merged_only_if_it_is_named(tmp_path: Path) -> None:
     alone, both = (
         read_project(str(tmp_path / "compose.yml"), overrides=names) for names in ([], ["compose.override.yml"])
     )
-    assert (alone.services["db"].environment, alone.unread_override) == ({"TO": "real"}, "compose.override.yml")
-    assert (both.services["db"].environment, both.unread_override) == ({"TO": "stub"}, None)
+    assert (alone.services["db"].environment, alone.unread_overrides) == ({"TO": "real"}, ("compose.override.yml",))
+    assert (both.services["db"].environment, both.unread_overrides) == ({"TO": "stub"}, ())

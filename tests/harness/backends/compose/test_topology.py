@@ -119,7 +119,7 @@ def test_the_table_marks_guesses_and_explains_other_services() -> None:
         "logs     -      -            no: left out, because 'privileged' is not supported",
         "front2   -      -            no: left out by --services",
         "store2   -      -            no: left out by --services",
-        "grafana  -      -            no: a tool",
+        "grafana  -      -            no: a tool (guess)",
     ]
     assert list(project.services) == ["front1", "grafana", "store1"]
 
