@@ -7,6 +7,7 @@ brute force, without the model of the run.
 from bisect import bisect_right
 from collections import Counter
 from dataclasses import replace
+from functools import partial
 from unittest.mock import patch
 
 import msgspec
@@ -69,6 +70,12 @@ class Truth(MessageLog):
     def attach(self, cluster):
         super().attach(cluster)
         self.cluster = cluster
+        for name in ("cut", "reconnect"):  # no message may follow for a long time, if the leader is paused
+            setattr(cluster.network, name, partial(self.change_links, getattr(cluster.network, name)))
+
+    def change_links(self, change, links):
+        change(links)
+        self.sent()
 
     def sent(self, *_):
         nodes, is_open = [f"n{k}" for k in range(1, 6)], self.cluster.network.is_open
@@ -175,7 +182,7 @@ def is_true(claim, run):
         return led and recorded == (claim.node, begin, end)
     if claim.fact == "leader":
         return run.led(claim.node, begin - RESPONSE_NS, end)
-    if claim.fact == "cut-off":  # the network is sampled whenever a message is sent
+    if claim.fact == "cut-off":
         return all(
             claim.node in cut for _, cut, _ in run.truth.between(begin + RESPONSE_NS, max(end, begin + RESPONSE_NS))
         )
