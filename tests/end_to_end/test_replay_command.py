@@ -78,6 +78,7 @@ def test_simulated_run(project: Path) -> None:
     assert_reproduces(command, project, "results", "gztar")
 
 
+@pytest.mark.slow
 def test_live_run(project: Path) -> None:
     output = output_of_failure(f"raftstorm live {OPTIONS}", project, "run 2s\nkill all --for 1s\nrun 3s\n")
     assert printed_command((project / "results/runs/latest/report.html").read_text()) == printed_command(output)

@@ -81,6 +81,7 @@ def test_second_signal_aborts_the_run(tmp_path: Path, name: str, engine: docker.
     assert leftovers(engine, name) == []
 
 
+@pytest.mark.slow
 @pytest.mark.usefixtures("in_tmp_path")
 def test_node_that_fails_to_start_is_reported(
     tmp_path: Path, name: str, engine: docker.DockerClient, capsys: pytest.CaptureFixture[str]

@@ -85,6 +85,7 @@ def test_run_is_checked_and_leaves_nothing_behind(finished_run: FinishedRun) -> 
     assert finished_run.changes == []
 
 
+@pytest.mark.slow
 def test_tcpdump_captures_only_the_servers_traffic(machines: Hosts, finished_run: FinishedRun) -> None:
     """Traffic to a foreign server on the same port is excluded.
 

@@ -157,6 +157,7 @@ def test_clocks_drift_throughout_the_run(kept: Kept) -> None:
         assert kept.began_ns <= min(result) <= max(result) <= time.monotonic_ns(), "traces use the kernel's clock"
 
 
+@pytest.mark.slow
 def test_lost_node_is_replaced(kept: Kept) -> None:
     """The empty node catches up and responds, and no acknowledged write is lost."""
     assert kept.code == 0, kept.err
@@ -213,6 +214,7 @@ for = 2.5
 """
 
 
+@pytest.mark.slow
 def test_modified_node_and_seeded_bug_are_detected(machine: Machine, here: Here) -> None:
     """Each shows in one workload's reads. The partition guarantees that a follower falls behind."""
     source = machine.folder / "changed"

@@ -168,6 +168,7 @@ async def clock_outlives_process(site: Site) -> None:
     verified(await killing.end("f3", site.capabilities))
 
 
+@pytest.mark.slow
 def test_membership(on_site: Callable[[Check], None]) -> None:
     on_site(membership)
 

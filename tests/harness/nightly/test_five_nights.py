@@ -29,6 +29,7 @@ def repository(tmp_path: Path):
         yield tmp_path / "repository"
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_with_a_local_server(repository: Path) -> None:
     create_local()

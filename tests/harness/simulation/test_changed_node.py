@@ -66,6 +66,7 @@ def test_the_same_node_from_a_folder_makes_the_same_run(absolute: bool) -> None:
     assert not list(folder.rglob("__pycache__"))
 
 
+@pytest.mark.slow
 def test_explore_finding_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
     copied("mine", (LAX[0], re.escape(LAX[1]), LAX[2]), absolute=True)
     search = ("--node-source", "mine", "--seed", "1", "--runs", "40", "--jobs", "2", "--name", "s", "--json")

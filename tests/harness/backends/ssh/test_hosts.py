@@ -180,6 +180,7 @@ def test_leftovers_of_a_dead_harness_are_removed(
     assert machines.changes(before) == []
 
 
+@pytest.mark.slow
 def test_running_commands_of_a_dead_harness_are_killed(machines: Hosts, name: str) -> None:
     """Otherwise they could create files after the cleanup."""
     path, before, machine = machines.inventory(user=SUDOER), machines.states(), machines.machines[0]
@@ -267,6 +268,7 @@ def test_hosts_that_do_not_reach_each_other(machines: Hosts, name: str) -> None:
     assert machines.changes(before) == []
 
 
+@pytest.mark.slow
 def test_cancelled_during_startup(machines: Hosts, name: str) -> None:
     before = machines.states()
 

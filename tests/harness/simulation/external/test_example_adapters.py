@@ -86,6 +86,7 @@ def test_learner_that_caught_up_after_an_abandoned_change_is_promoted_in_an_idle
         assert leader.raft.configuration.voters == set(cluster.names)
 
 
+@pytest.mark.slow
 def test_replayed_messages_expose_the_stale_read_index_of_etcd_raft() -> None:
     schedule = (ROOT / "docs/internals/findings/stale-read-index.toml").read_text()
     options = ("--node-command", build_etcd_adapter(), "--nodes", "3", "--workload", "register", "--rate", "40")
@@ -140,6 +141,7 @@ def test_cowsql_conforms_and_shows_the_documented_findings() -> None:
         assert json.loads(Path("results/runs", name, "verdict.json").read_text())["cause"]["rule"] == rule
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(("old", "new", "rule"), BUGS.values(), ids=BUGS)
 def test_planted_bug_is_found_shrunk_and_explained(old: str, new: str, rule: str) -> None:
     options = ("--nodes", "3", "--nemesis", "kill", "--nemesis-interval", "1", "--time-limit", "4", "--rate", "20")

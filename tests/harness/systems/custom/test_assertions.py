@@ -13,6 +13,7 @@ from tests.harness.systems.custom import asserting
 KILL = '[[fault]]\nat = 0.5\nuntil = 0.7\nkind = "kill"\nnodes = ["n1"]\n'
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_planted_bug_is_found_and_replays(tmp_path):
     (tmp_path / "kill.toml").write_text(KILL)

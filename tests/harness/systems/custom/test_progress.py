@@ -153,6 +153,7 @@ def test_a_later_fault_cures_the_worker(run, monkeypatch, limit_s, expected):
     )
 
 
+@pytest.mark.slow
 def test_a_slow_worker_may_take_longer_than_the_limit(run):
     # A slow machine prolongs the main phase and thus the backlog, which must still drain within the recovery limit.
     verdict = run(Worker(job_s=0.08), attributes={"startup_timeout_s": 120})
@@ -182,6 +183,7 @@ def test_a_fresh_request_shows_that_the_last_jobs_are_lost_and_not_stalled(run):
     assert outcome(verdict) == ("invalid", ["lost"])
 
 
+@pytest.mark.slow
 def test_a_job_may_be_redelivered_just_inside_the_limit(run):
     assert outcome(run(Worker(redelivery_s=LIMIT_S - 0.1))) == ("valid", [])
 
@@ -192,6 +194,7 @@ def test_a_run_that_is_interrupted_before_the_limit_is_unknown(run, phase):
     assert outcome(run(worker, stop_in=phase, attributes={"convergence_timeout_s": 30})) == ("unknown", [])
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize("phase", ["restarting all nodes", "reads after restart"])
 def test_an_interruption_after_the_limit_changes_nothing(run, phase):
     assert outcome(run(Worker(stuck=True), stop_in=phase, final_restart=True)) == ("invalid", ["stalled"])

@@ -89,6 +89,7 @@ def test_a_system_without_a_leader_never_mentions_one(tmp_path):
     assert "leader" not in err + (folder / "harness.log").read_text()
 
 
+@pytest.mark.slow
 @pytest.mark.parametrize(
     ("reports", "item", "found"),
     [

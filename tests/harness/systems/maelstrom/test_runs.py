@@ -80,6 +80,7 @@ def test_a_node_may_call_a_service_before_it_answers_init_and_before_the_service
     assert code == 0, out + err
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_node_with_stale_reads_is_invalid(tmp_path):
     options = "--workload lin-kv --time-limit 2.2 --call-timeout 0.3"
