@@ -18,6 +18,8 @@ ALLOWED = {
     "harness/on_nodes/clock/launch.py": 1,
     # Only looks for programs beside the interpreter:
     "harness/nightly/config.py": 1,
+    # Only prints a command:
+    "harness/plugins/install_advice.py": 2,
 }
 POOL = """
 from raftstorm.python_child import process_pool

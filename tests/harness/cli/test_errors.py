@@ -36,7 +36,7 @@ pytestmark = pytest.mark.usefixtures("in_tmp_path")
         (["run", "--wrkload", "register"], r"No such option.*--workload"),
         (["shrink", "--time-limit", "3"], r"No such option(?!.*judge)"),
         (["run", "nowhere.toml"], r"nowhere.toml cannot be read"),
-        (["run", "--name", "a/b"], r"is not a valid run name"),
+        (["run", "--cluster", "local", "--name", "a/b"], r"is not a valid run name"),
         (["run", "--node-source", "."], r"does not hold a node's sources"),
         (["check", "nothing"], r"No run named 'nothing' in results/runs, and no such file or directory: "),
         (["report", "nothing"], r"No run named 'nothing'"),
