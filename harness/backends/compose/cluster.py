@@ -377,7 +377,7 @@ class ComposeCluster(DockerCluster):
         for name in sorted(project.others.keys() - project.services.keys()):
             yield f"{name} is {project.others[name]}"  # such as "left out by --services"
         for override in project.unread_overrides:
-            yield f"warning: {override} is not read, unlike under Compose: add --compose-override {override}"
+            yield f"warning: {override} is not read, unlike under Compose: add it to --compose-override"
         yield from outbound.notices(project, self._firewalled)
         if self._faulty_disks and self._diskless:
             yield f"without a data directory, so that a power failure is a kill: {', '.join(self._diskless)}"

@@ -31,7 +31,6 @@ from raftstorm.harness.execution.batch.dask.payload import (
     pack_project,
     unpack_run,
 )
-from raftstorm.harness.execution.batch.dask.worker import source_fingerprint
 from raftstorm.harness.execution.batch.local_executors import ThreadExecutor
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
 from raftstorm.harness.plugins.backend import Backend
@@ -44,6 +43,7 @@ try:
     from distributed import Client, KilledWorker, Security, rpc
 
     from raftstorm.harness.execution.batch.dask import worker
+    from raftstorm.harness.execution.batch.dask.worker import source_fingerprint
 except ImportError as error:
     raise CannotRun(f"--workers requires Dask, which is not installed: `{install_command('distributed')}`.") from error
 

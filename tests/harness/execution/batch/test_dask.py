@@ -254,7 +254,8 @@ def test_unsupported_backend(backend: str, message: str) -> None:
 
 def test_dask_not_installed(monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]) -> None:
     monkeypatch.setitem(sys.modules, "distributed", None)
-    monkeypatch.delitem(sys.modules, "raftstorm.harness.execution.batch.dask.executor", raising=False)
+    for module in ("executor", "worker"):
+        monkeypatch.delitem(sys.modules, f"raftstorm.harness.execution.batch.dask.{module}", raising=False)
     assert command("nightly", "night.toml", "--workers", "tcp://127.0.0.1:8786") == 3
     assert capsys.readouterr().err == (
         f"raftstorm: --workers requires Dask, which is not installed: `{install_command('distributed')}`.\n"
