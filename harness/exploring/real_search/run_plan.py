@@ -60,6 +60,8 @@ LIMIT_IN_LENGTHS: Final = 1.5
 """A run whose episodes are slower than expected ends after this many times its planned length."""
 MIN_LENGTH_S: Final = 5.0
 CALIBRATION_EPISODES: Final = 4
+CALIBRATION_LIMIT_IN_LENGTHS: Final = 3
+"""Until a failover has been measured, the length of an episode is only a guess."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -195,7 +197,7 @@ class NextRun:
         start = CALIBRATION_S.index(wait_s)
         episodes = [] if start else self._pending_survey(context)
         episodes += islice(cycle(allowed), start + len(episodes), start + CALIBRATION_EPISODES)
-        length_s = min(LIMIT_IN_LENGTHS * sum(map(planner.expected_s, episodes)), max(LENGTH_S))
+        length_s = min(CALIBRATION_LIMIT_IN_LENGTHS * sum(map(planner.expected_s, episodes)), max(LENGTH_S))
         return context, episodes, round(wait_s + length_s, 1)
 
     def _ordinary_episodes(

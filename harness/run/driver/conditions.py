@@ -19,6 +19,7 @@ from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.operations.operation import is_answer, is_read_only
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -146,7 +147,8 @@ class _FaultTracker:
         action, trigger = event.value.get("action"), event.value.get(TRIGGERED_BY)
         is_completion = event.type is not EventType.INVOKE
         if action == "begin" and not is_completion:
-            self._injecting[fault] = (event.time + OVERLAP_WAIT_S * NS) if self.active else inf
+            is_stop = event.effects == [Effect.STOPS_PROCESS]  # it ends with its grace period, whatever else is active
+            self._injecting[fault] = (event.time + OVERLAP_WAIT_S * NS) if self.active and not is_stop else inf
             if trigger in self.unfired_steps:
                 self.unfired_steps[trigger] -= 1
         elif action == "begin":

@@ -111,3 +111,23 @@ def test_a_short_schedule_does_not_wait_for_what_only_the_final_reads_do():
             shortfall.observe(Event(index=0, time=0, type=type, process=0, f=f, key="queue0", value=1, node="n1"))
         remained.append(shortfall.remains())
     assert remained == [True] * 19 + [False]
+
+
+@pytest.mark.parametrize(("effect", "expected_s"), [("stops-process", 20), ("restarts-process", 7)])
+def test_an_outage_lasts_until_a_slow_stop_is_over_but_not_for_a_fault_that_may_need_its_end(effect, expected_s):
+    world, sent_s = VirtualWorld(0), {}
+    monitor = SimpleNamespace(view=dict, leadership=SimpleNamespace(group_statuses=dict))
+    player = ConditionalSchedule(world, monitor, lambda command: sent_s.setdefault(type(command), world.now() / 1e9))
+    script = Script((ScriptedFault(0, 3, "partition", end_when=Condition()),))
+
+    async def main():
+        playing = world.spawn(player.play(script.commands()), name="schedule")
+        for pause_s, fault, result in ((1, "f1", "ok"), (1, "f2", "invoke"), (18, "f2", "ok")):
+            await world.sleep(pause_s)
+            fields = {"f": "any", "fault": fault, "value": {"action": "begin"}, "effects": [effect]}
+            player.observe(Event(index=0, time=world.now(), type=EventType(result), process=NEMESIS, **fields))
+        await world.sleep(1)
+        playing.cancel()
+
+    world.run(main())
+    assert round(sent_s[End]) == expected_s
