@@ -63,6 +63,15 @@ class Trial:
     """The options of `experiment` that the search chose for this trial."""
 
 
+class Suspect(NamedTuple):
+    """The episode that those anomalies of a symptom followed which have the circumstances `after`."""
+
+    after: tuple[str, ...]
+    episode: int
+    is_alone: bool
+    """True if one of them has no related fault outside that episode."""
+
+
 class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """One symptom of a failure, with the text of its clearest anomaly."""
 
@@ -86,7 +95,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     """On real nodes, the different circumstances of its anomalies (results/analysis/triggers.py)."""
     episode: int | None = None
     """The position of the episode that is most likely to have caused it."""
-    has_other_suspects: bool = False
+    suspects: tuple[Suspect, ...] = ()
     hides_others: bool = msgspec.field(default=False, name="spoils")
     """True if it kept the run from showing other failures."""
 

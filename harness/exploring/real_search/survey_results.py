@@ -28,7 +28,8 @@ class _Attempt(NamedTuple):
 
     @property
     def has_failed(self) -> bool:
-        return any(finding.episode == self.position for finding in (*self.run.findings, *self.run.expected))
+        findings = (*self.run.findings, *self.run.expected)
+        return any(suspect.episode == self.position for finding in findings for suspect in finding.suspects)
 
     @property
     def has_passed(self) -> bool:
@@ -70,7 +71,9 @@ class SurveyResults:
         attempts = self._attempts[cell.key]
         result = CellResult(cell.role, cell.called, cell.column, cell.target, tried=bool(attempts))
         result.failures = list(_failures_after(attempts, bugs))
-        result.is_expected = not result.failures and any(attempt.has_failed for attempt in attempts)
+        result.is_expected = not result.failures and any(
+            attempt.has_failed and attempt.run.expected for attempt in attempts
+        )
         result.had_no_effect = bool(attempts) and not any(attempt.played.complete for attempt in attempts)
         for attempt in sorted(attempts, key=lambda attempt: not attempt.has_passed):
             if attempt.played.outage:
@@ -83,11 +86,14 @@ class SurveyResults:
 def _failures_after(attempts: Sequence[_Attempt], bugs: Mapping[int, Bug]) -> Iterator[FailureReference]:
     positions = {(attempt.run.number, attempt.position) for attempt in attempts}
     for number, bug in bugs.items():
-        findings = [
-            each.finding for each in bug.occurrences if (each.outcome.number, each.finding.episode) in positions
+        suspects = [
+            suspect
+            for each in bug.occurrences
+            for suspect in each.finding.suspects
+            if suspect.after == each.after and (each.outcome.number, suspect.episode) in positions
         ]
-        if findings:
-            yield FailureReference(number, all(finding.has_other_suspects for finding in findings))
+        if suspects:
+            yield FailureReference(number, has_other_suspects=not any(suspect.is_alone for suspect in suspects))
 
 
 def survey_table(store: SearchStore, outcomes: Sequence[Outcome]) -> SurveyTable | None:

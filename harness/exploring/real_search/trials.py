@@ -128,7 +128,7 @@ class RealTrials:
         self._phases: dict[int, str] = {}
         self._last_in_main_s: dict[int, float] = {}
         self._polled_s = progress.now_s()
-        self._building_s = 0.0
+        self._building_s: dict[int, float] = {}
         self._signals = 0  # how many interrupts they have been sent
         self._concurrency_samples: dict[int, list[int]] = {}
         """For each run, samples of how many runs were going. Its CPU measurement covers them all."""
@@ -158,10 +158,9 @@ class RealTrials:
         """Runs the trials and yields each outcome as it arrives. Meanwhile, it calls `tick` regularly."""
         self._runner.concurrency = 1  # `_register` raises it, unless the first trial must run alone
         for trial, result in self._runner.run(map(self._register, trials), lambda: self._poll(tick)):
-            if result.outcome is not None and self._building_s:  # later runs will start without that delay
-                wall_s = round(max(0.0, result.outcome.wall_s - self._building_s), 3)
+            if result.outcome is not None and trial.number in self._building_s:  # later runs need no build
+                wall_s = round(max(0.0, result.outcome.wall_s - self._building_s.pop(trial.number)), 3)
                 result = result._replace(outcome=msgspec.structs.replace(result.outcome, wall_s=wall_s))
-                self._building_s = 0.0
             self._handle_result(trial, result)
             if result.outcome is not None:
                 yield trial, result.outcome
@@ -248,10 +247,16 @@ class RealTrials:
         return self._store.run_path(outcome)
 
     def _set_concurrency(self) -> None:
-        """Allows `jobs` runs, plus those being checked. A calibration runs alone, since later plans depend on it."""
+        """Allows `jobs` runs, plus those being checked.
+
+        A calibration runs alone, since later plans depend on it. Any first run starts alone, since it builds images."""
         checking = sum(self._phases.get(number) == CHECKING for number in self._running)
         is_calibrating = any(trial.calibrates for trial in self._running.values())
-        self._runner.concurrency = 1 if is_calibrating else min(self.jobs + checking, self._executor.capacity)
+        is_starting = any(
+            trial.is_first and trial.number not in self._last_in_main_s for trial in self._running.values()
+        )
+        jobs = 1 if is_calibrating or is_starting else self.jobs + checking
+        self._runner.concurrency = min(jobs, self._executor.capacity)
 
     def _read_statuses(self, mailbox: Path) -> None:
         now_s = self._progress.now_s()
@@ -262,8 +267,8 @@ class RealTrials:
                 self._show(status.notices)
                 if status.phase == MAIN:
                     self._last_in_main_s[number] = now_s
-                if status.is_building and not self._finished and not trial.is_for_shrinker:
-                    self._building_s += now_s - self._polled_s
+                if status.is_building and not (self._finished or self._last_in_main_s or trial.is_for_shrinker):
+                    self._building_s[number] = self._building_s.get(number, 0.0) + now_s - self._polled_s
                     self._progress.budget_s += now_s - self._polled_s
                     self._polled_s = now_s  # two runs may be waiting for the same image
         self._polled_s = now_s

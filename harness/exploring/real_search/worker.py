@@ -7,7 +7,7 @@ import os
 import shutil
 import signal
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -29,6 +29,7 @@ from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.trial import (
     Finding,
     Outcome,
+    Suspect,
     coverage_counts,
     findings_in,
     shortfalls,
@@ -78,6 +79,7 @@ class RealTrial:
     families: Sequence[str] = ()
     """The planner could choose from these families."""
     calibrates: bool = False
+    is_first: bool = False
     background: str = ""
     has_latency: bool = False
     avoided: tuple[str, ...] = ()
@@ -304,12 +306,11 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
     for bare_finding in findings_in(verdict):
         positions = [position for position, symptom in symptoms.items() if symptom == bare_finding.failure]
         anomalies = [stored.anomalies[position] for position in positions]
-        episode = _first_suspect_episode(anomalies, trial.script)
         finding = msgspec.structs.replace(
             bare_finding,
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
-            episode=episode,
-            has_other_suspects=episode is not None and not _is_sole_suspect(episode, anomalies, trial.script),
+            episode=_first_suspect_episode(anomalies, trial.script),
+            suspects=tuple(_suspects(anomalies, trial.script)),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)
@@ -332,10 +333,13 @@ def _first_suspect_episode(anomalies: Sequence[StoredAnomaly], script: Script) -
     return None
 
 
-def _is_sole_suspect(episode: int, anomalies: Sequence[StoredAnomaly], script: Script) -> bool:
-    own_faults = set(faults_by_episode(script)[episode].fault_ids)
-    candidates = (anomaly.details.get(triggers.CANDIDATES) for anomaly in anomalies)
-    return any(ids and own_faults.issuperset(map(scripted_id, ids)) for ids in candidates)
+def _suspects(anomalies: Sequence[StoredAnomaly], script: Script) -> Iterator[Suspect]:
+    for after in dict.fromkeys(map(triggers.circumstances_of, anomalies)):
+        alike = [anomaly for anomaly in anomalies if triggers.circumstances_of(anomaly) == after]
+        if (episode := _first_suspect_episode(alike, script)) is not None:
+            own_faults = set(faults_by_episode(script)[episode].fault_ids)
+            candidates = filter(None, (anomaly.details.get(triggers.CANDIDATES) for anomaly in alike))
+            yield Suspect(after, episode, any(own_faults.issuperset(map(scripted_id, ids)) for ids in candidates))
 
 
 def _has_lasting_effect(failure: Failure, anomaly_positions: Sequence[int], verdict: StoredVerdict) -> bool:

@@ -27,7 +27,7 @@ from raftstorm.harness.exploring.real_search.survey import survey_rows
 from raftstorm.harness.exploring.real_search.survey_results import SurveyResults, survey_table
 from raftstorm.harness.exploring.search_page import render_search_page, totals_of
 from raftstorm.harness.exploring.search_store import SearchSettings, create_search
-from raftstorm.harness.exploring.trial import Finding, Outcome
+from raftstorm.harness.exploring.trial import Finding, Outcome, Suspect
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
@@ -186,8 +186,8 @@ def test_a_reduction_waits_for_the_survey_unless_no_run_is_left(runs, is_complet
 
 
 CELLS = (Cell("<db>", "kill", "kill db", target="the leader"), Cell("api", "reset", "reset", "<db>", is_required=False))
-LOST = Finding("set: set-full", "lost", "7 is gone", episode=0)
-ELSEWHERE = msgspec.structs.replace(LOST, episode=None)
+LOST = Finding("set: set-full", "lost", "7 is gone", suspects=(Suspect((), 0, is_alone=True),))
+ELSEWHERE = msgspec.structs.replace(LOST, suspects=())
 
 
 def run_with(*outage, complete=True, name="kill db", **fields):
@@ -213,7 +213,7 @@ def store(tmp_path):
         ([run_with(complete=False)], "no effect", 1),
         ([run_with(complete=False)] * 2, "no effect", 0),
         ([run_with(1, False, number=1), run_with(findings=(LOST,))], "failure 1", 0),
-        ([run_with(findings=(msgspec.structs.replace(LOST, has_other_suspects=True),))], "failure 1?", 0),
+        ([run_with(findings=(msgspec.structs.replace(LOST, suspects=(Suspect((), 0, False),)),))], "failure 1?", 0),
         ([run_with(expected=(LOST,))], "expected failure", 0),
         ([run_with(1, False, findings=(ELSEWHERE,))], "1.0 s*", 0),
         ([run_with(1, False, findings=(ELSEWHERE,)), run_with(2, False)], "2.0 s", 0),

@@ -290,3 +290,12 @@ def test_building_images_counts_neither_against_the_limit_nor_as_the_overhead_of
     out_of_time = follow(workers, [(500, TrialStatus(is_building=True)), (520, TrialStatus("main")), (530, None)])
     [(_, outcome)] = workers.run(trial(0))
     assert (workers.progress.time_left_s(), outcome.wall_s, out_of_time) == (70, 30, [])
+
+
+def test_a_first_run_that_measures_no_failover_gets_company_once_its_cluster_is_up(tmp_path):
+    workers, main = Workers(tmp_path, jobs=2), TrialStatus("main")
+    follow(workers, [(1, TrialStatus("cluster up")), (2, main), (3, main)])
+    wait = workers.before_end
+    workers.before_end = lambda: len(workers.seen) <= 3 and wait()
+    workers.run(trial(0, is_first=True), trial(1))
+    assert workers.seen == [[0], [0], [0], [0, 1], [1]]

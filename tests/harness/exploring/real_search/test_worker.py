@@ -133,7 +133,12 @@ def test_a_finding_points_to_the_first_suspect_episode(execute, suspects, episod
 )
 def test_a_finding_says_whether_faults_outside_its_episode_are_suspect(execute, candidates, has_others):
     outcome, _ = execute(verdict_of(lost(suspect="f2", **{triggers.CANDIDATES: candidates})))
-    assert outcome.findings[0].has_other_suspects is has_others
+    assert [suspect.is_alone for suspect in outcome.findings[0].suspects] == [not has_others]
+
+
+def test_one_symptom_has_a_suspect_for_each_of_its_circumstances(execute):
+    outcome, _ = execute(verdict_of(lost(after=["kill"], suspect="f2"), lost(after=["power"], suspect="f4")))
+    assert [(each.after, each.episode) for each in outcome.findings[0].suspects] == [(("kill",), 0), (("power",), 1)]
 
 
 def cause(position, count):
