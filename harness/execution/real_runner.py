@@ -376,8 +376,8 @@ class Runner:
 
     async def _run_watching_exits(self, coordinator: Coordinator, servers: _Servers) -> None:
         def end_main_phase() -> None:
-            if self._phases[-1]["name"] == "main" and not self._plan.experiment.steered:
-                coordinator.interpreter.stop()
+            if not self._plan.experiment.steered:
+                coordinator.end_main_phase()
 
         with self._recording_errors():
             work = self._run_coordinator(coordinator, servers.world, servers.cluster)

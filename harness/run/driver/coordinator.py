@@ -157,6 +157,7 @@ class Coordinator:
         self._recorder = recorder
         self._phase = phase
         self._main_began_ns: int | None = None
+        self._is_main_over = False
         self._hook_error: PluginError | None = None
 
         # How the run went, for the caller to store.
@@ -259,8 +260,14 @@ class Coordinator:
             self.interrupted = Interrupted(round(self._main_elapsed_ns() / 1e9, 3), self._experiment.time_limit)
         self.interpreter.stop()
 
+    def end_main_phase(self) -> None:
+        """Ends the main phase without counting that as an interruption. If it has not begun, it will be empty."""
+        if not self._is_main_over:
+            self._is_main_over = True
+            self.interpreter.stop()
+
     def _is_stopped(self) -> bool:
-        return self.interrupted is not None or self.stopped_after_s is not None
+        return self._is_main_over or self.interrupted is not None or self.stopped_after_s is not None
 
     def _main_elapsed_ns(self) -> int:
         """Returns 0 before the main phase. The user can already stop the run while clock drift is being verified."""
@@ -339,6 +346,7 @@ class Coordinator:
         try:
             await self.interpreter.run(None if self._real and self._is_stopped() else self._operations())
         finally:
+            self._is_main_over = True
             for task in schedules:
                 task.cancel()
             self._commands.put(Stop())
