@@ -250,7 +250,10 @@ class RealTrials:
         """Allows `jobs` runs, plus those being checked.
 
         A calibration runs alone, since later plans depend on it. Any first run starts alone, since it builds images."""
-        checking = sum(self._phases.get(number) == CHECKING for number in self._running)
+        # The first run's successor waits for its result, which shows whether another run fits into the time.
+        checking = sum(
+            self._phases.get(each.number) == CHECKING for each in self._running.values() if not each.is_first
+        )
         is_calibrating = any(trial.calibrates for trial in self._running.values())
         is_starting = any(
             trial.is_first and trial.number not in self._last_in_main_s for trial in self._running.values()
