@@ -107,7 +107,8 @@ class RecoveryWait:
             await self._try_everything(is_stopped)
             updates = {each.kind for each in self._tried if each.kind is not None and not each.kind.read_only}
             working = {kind.workload for kind in updates if self.silences.has_served(Service(kind=kind), began_ns)}
-            good_rounds = good_rounds + 1 if all(kind.workload in working for kind in updates) else 0
+            if all(kind.workload in working for kind in updates):
+                good_rounds += 1
             if self._world.now() > deadline_ns:
                 return
             await self._world.sleep(MIN_POLL_INTERVAL_S)

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
 from raftstorm.results.analysis.cause.account import describe_candidates
-from raftstorm.results.analysis.cause.crash_timeline import LAST_RESPONSE, Crash, crash_time
+from raftstorm.results.analysis.cause.crash_timeline import LAST_RESPONSE, Crash, crash_time, served_times
 from raftstorm.results.analysis.cause.damaged_files import Damage, caveats_of, damage_of, names_file
 from raftstorm.results.analysis.cause.direct_violations import CANNOT_RESTART, crash_error
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS
@@ -84,12 +84,17 @@ def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> C
     related = related_faults(anomaly, evidence)
     served_ns = last_success_ns(anomaly, related.nodes, evidence)
     node = next(iter(related.nodes), None)
-    who, when = plain(node or "The cluster", 200), format_time(served_ns)
+    who = plain(node or "The cluster", 200)
     if anomaly.details.get("operations") or anomaly.details.get("keys"):  # other requests still work
-        claims = [Claim(text=f"This last worked at {when}", time=served_ns)]
+        claims = [Claim(text=f"This last worked at {format_time(served_ns)}", time=served_ns)]
     else:
-        text = f"{who} last served a request at {when}" if served_ns else f"{who} had served no request"
+        # The stored time is when a request was sent, and its answer may have been a standby's rejection.
         outage_ns = whole(anomaly.details.get("time")) or evidence.end_ns
+        responses_ns = served_times(related.nodes or evidence.nodes, evidence)
+        served_ns = max((time for time in responses_ns if time <= outage_ns), default=0)
+        text = (
+            f"{who} last served a request at {format_time(served_ns)}" if served_ns else f"{who} had served no request"
+        )
         claims = [Claim(text=text, fact=LAST_RESPONSE, time=served_ns, until=outage_ns, node=node)]
     claims += describe_candidates(related, evidence, ". ")
     until_ns = whole(anomaly.details.get("until")) or evidence.end_ns
