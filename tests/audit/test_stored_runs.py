@@ -14,12 +14,17 @@ from tests.paths import ROOT
 pytestmark = pytest.mark.heavy
 
 SHARED = ROOT.parent / "shared" / "inputs" / "runs"
+SUMMARIES = {}
 needs_shared = pytest.mark.skipif(not SHARED.is_dir(), reason="the recorded runs are not part of the repository")
 
 
 def runs_in(directory, pattern):
+    """Every fifth run is audited by default, and the others are slow."""
     found = sorted(path.parent for path in directory.glob(pattern) if path.with_name("run.json").exists())
-    return [pytest.param(path, id=str(path.relative_to(directory))) for path in found]
+    return [
+        pytest.param(path, id=str(path.relative_to(directory)), marks=[pytest.mark.slow] if number % 5 else [])
+        for number, path in enumerate(found)
+    ]
 
 
 def checked_again(source, tmp_path):
@@ -71,6 +76,10 @@ def test_false_statements_of_release_0_7_are_found(name, problem):
     ],
 )
 def test_what_is_said_instead(name, said, not_said, tmp_path):
-    text = summary(checked_again(SHARED / name, tmp_path)[1], width=400)
+    if name not in SUMMARIES:
+        run, verdict = checked_again(SHARED / name, tmp_path)
+        assert audit(run, verdict) == []
+        SUMMARIES[name] = summary(verdict, width=400)
+    text = SUMMARIES[name]
     assert said in text
     assert not_said not in text

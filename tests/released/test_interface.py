@@ -28,14 +28,22 @@ from raftstorm.harness.run.driver.convergence import Convergence
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.released import describe
-from tests.released.conftest import COMPLETE_RELEASES, RELEASES, releases_with
+from tests.released.conftest import COMPLETE_RELEASES, RELEASES
 
 INTERFACES = {release: json.loads((release / "interface.json").read_text()) for release in RELEASES}
 
 
-def recorded(section: str) -> pytest.MarkDecorator:
-    """Runs a test for each release that recorded this section."""
-    cases = [pytest.param(path, each[section], id=path.name) for path, each in INTERFACES.items() if section in each]
+def slow_between_ends(release: Path) -> list[pytest.MarkDecorator]:
+    return [pytest.mark.slow] if release in COMPLETE_RELEASES[2:-1] else []
+
+
+def recorded(section: str, *, costly: bool = False) -> pytest.MarkDecorator:
+    """Runs a test for each release that recorded this section. A `costly` one is slow for the middle releases."""
+    cases = [
+        pytest.param(path, each[section], id=path.name, marks=slow_between_ends(path) if costly else [])
+        for path, each in INTERFACES.items()
+        if section in each
+    ]
     assert cases, section
     return pytest.mark.parametrize(("stored", "released"), cases, indirect=["stored"])
 
@@ -72,7 +80,7 @@ def json_cases() -> Iterator[object]:
             is_costly, is_latest = command.split()[0] in COSTLY, path == COMPLETE_RELEASES[-1]
             of_all = [field for each in INTERFACES.values() for field in each.get("json", {}).get(command, ())]
             expected = of_all if is_costly and is_latest else fields
-            marks = [pytest.mark.slow] * (is_costly and not is_latest)
+            marks = [pytest.mark.slow] if is_costly and not is_latest else slow_between_ends(path)
             yield pytest.param(path, command, expected, id=f"{path.name}-{command[:20]}", marks=marks)
 
 
@@ -100,16 +108,16 @@ def test_a_seed_gives_the_same_history(command: str, digest: str) -> None:
 
 
 @pytest.mark.processes
-@recorded("routes")
+@recorded("routes", costly=True)
 def test_routes(stored: Path, released: Any) -> None:
     assert describe.route_types(list(released)) == released
 
 
 @pytest.mark.processes
-@recorded("control")
-def test_control_protocol(stored: Path, released: Any) -> None:
+@pytest.mark.parametrize("stored", COMPLETE_RELEASES[-1:], indirect=True)
+def test_control_protocol(stored: Path) -> None:
     current = describe.control_fields()
-    assert removed(released, current) == []
+    assert [field for each in INTERFACES.values() for field in removed(each.get("control", {}), current)] == []
 
 
 @pytest.mark.processes
@@ -121,15 +129,17 @@ def test_python_imports_outside_the_checkout(stored: Path, released: Any) -> Non
 
 
 @pytest.mark.processes
-@releases_with("manual.json")
-def test_modules_that_the_manual_named_keep_their_functions_and_classes(stored: Path) -> None:
+def test_modules_that_the_manual_named_keep_their_functions_and_classes(tmp_path: Path) -> None:
     """Runs outside the checkout, where the first release's top-level names resolve as they do for a user."""
     program = """if True:
-        import importlib, json
-        for name, members in json.load(open("manual.json")).items():
+        import importlib, json, sys
+        for name, members in (item for file in sys.argv[1:] for item in json.load(open(file)).items()):
             module = importlib.import_module(name)
             print(*(f"{name}:{member}" for member in members.split() if not hasattr(module, member)))"""
-    process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
+    manuals = [release / "manual.json" for release in RELEASES]
+    process = subprocess.run(
+        [sys.executable, "-c", program, *manuals], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
     assert (process.stdout.split(), process.stderr) == ([], "")
 
 

@@ -17,6 +17,7 @@ from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.storage.store import RunFolder
 from tests.end_to_end.cleanup.machine import processes_of
+from tests.sampling import slow_after
 from tests.workloads.runs import OPTIONS, Run
 
 WORKLOADS = plugins.names("workload")
@@ -50,7 +51,7 @@ def check_prefixes(history: bytes, workload: str, rounds: int) -> tuple[list[dic
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("workload", WORKLOADS)
+@pytest.mark.parametrize("workload", slow_after(5, WORKLOADS))
 def test_no_prefix_of_a_valid_history_has_an_anomaly(tmp_path, monkeypatch, workload):
     monkeypatch.setattr(online_checker, "IDLE_EVENTS", 100)
     found, _ = check_prefixes(recorded(tmp_path, workload, crashes=True, seconds=3.0), workload, 25)

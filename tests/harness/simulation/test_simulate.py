@@ -26,6 +26,7 @@ from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.driver.effects import Reply, Send
 from raftstorm.node_image.raft.messages import AppendEntries, Heartbeat, InstallSnapshot
 from tests.paths import ROOT
+from tests.sampling import slow_after
 
 pytestmark = pytest.mark.heavy
 
@@ -52,7 +53,7 @@ def found(outcome: Simulated) -> dict[str, str]:
     }
 
 
-@pytest.mark.parametrize("seed", SEEDS)
+@pytest.mark.parametrize("seed", slow_after(3, SEEDS))
 def test_a_node_without_a_bug_keeps_its_promises(seed: int) -> None:
     outcome = simulated(seed)
     assert found(outcome) == {}
