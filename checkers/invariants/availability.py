@@ -161,7 +161,11 @@ def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], 
     write_delay = _describe_delay("write", row["first_write_ms"], recovery.last_write_ns / NS - healed_s, limit_s)
     if outcome := any_delay or write_delay:
         fault = f"fault {fault_label(row['fault'])}, a {row['kind']} that was healed at {healed_s:.3f} s"
-        findings.report("slow-recovery", f"after {fault}, {outcome}; the limit is {limit_s:g} s")
+        findings.report(
+            "slow-recovery",
+            f"after {fault}, {outcome}; the limit is {limit_s:g} s",
+            recovered=row["first_write_ms"] is not None,
+        )
 
 
 def _describe_delay(what: str, served_ms: float | None, tried_for_s: float, limit_s: float) -> str:

@@ -19,6 +19,8 @@ from heapq import merge
 from math import inf
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL
 from raftstorm.checkers.cluster.leadership import polled_groups
@@ -327,3 +329,13 @@ def excuse_slow_recovery(result: Result) -> Result:
         return result
     reason = f"{result.anomalies[0].text}, but the machine was overloaded"
     return Result(checker=result.checker, verdict=Verdict.UNKNOWN, reason=reason, details=result.details)
+
+
+def without_endless_recoveries(result: Result) -> Result:
+    """Removes the slow recoveries that never ended, for a run in which `no-recovery` reports them with their error."""
+    kept = [each for each in result.anomalies if each.kind != "slow-recovery" or each.details.get("recovered", True)]
+    if len(kept) == len(result.anomalies):
+        return result
+    if kept:
+        return msgspec.structs.replace(result, anomalies=kept)
+    return msgspec.structs.replace(result, verdict=Verdict.UNKNOWN, anomalies=[], reason="the system did not recover")

@@ -223,10 +223,11 @@ def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
             files += [f"{portable_path(Path(str(name)))}: {content}" for name in listing(value) or [value]]
     yield escape(f"It needs raftstorm {evidence.run.get('version')} or later, and these files from the reporter:")
     yield _bullets(files)
+    yield f"Copy {REPRODUCER} to the folder from which those paths start, and run this there:"
     yield fenced(f"raftstorm run {REPRODUCER}", "sh")
     yield "The command exits with 1 if the test fails, and with 0 if it passes. Add `--runs 5` to repeat it."
     if "_when = " in reproducer:
-        yield "The schedule's clock stands still while a fault waits for its `begin_when` or `end_when`."
+        yield "`begin_when` and `end_when` make a fault wait, as for a number of writes, so the real times are later."
     yield from (f"<details><summary>{REPRODUCER}</summary>", fenced(reproducer.strip(), "toml"), "</details>")
 
 

@@ -16,6 +16,7 @@ import msgspec
 
 from raftstorm.checkers import runner
 from raftstorm.checkers.checker import Checker, Recording
+from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
@@ -23,7 +24,11 @@ from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
-from raftstorm.checkers.invariants.final_recovery import check_final_recovery, excuse_slow_recovery
+from raftstorm.checkers.invariants.final_recovery import (
+    check_final_recovery,
+    excuse_slow_recovery,
+    without_endless_recoveries,
+)
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
@@ -168,6 +173,8 @@ def _with_recovery(
         results = [excuse_slow_recovery(result) for result in results]
     crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
     if unrecovered := check_final_recovery(recording, outline, max_recovery_s, crashed):
+        if any(anomaly.kind == NO_RECOVERY for anomaly in unrecovered.anomalies):
+            results = [without_endless_recoveries(result) for result in results]
         results = [*results, unrecovered]
     of_progress = progress.result(has_crashed=bool(crashed)) if progress else None
     if of_progress is None:
