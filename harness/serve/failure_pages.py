@@ -149,7 +149,8 @@ def _group_by_bug(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup])
     """A bug's primary symptom stays with that bug. Any other symptom joins the first bug that has it."""
     primaries = {bug.primary for bug in bugs}
     bug_key_of = {primary: primary.group_key for primary in primaries}
-    for bug in bugs:
+    listed = {symptom.failure for symptom in symptoms}
+    for bug in sorted(bugs, key=lambda bug: bug.primary not in listed):  # the others may get no row
         for failure in bug.symptoms:
             bug_key_of.setdefault(failure, bug.primary.group_key)
     symptoms_by_bug: dict[tuple[str, ...], list[Occurrences]] = {}
