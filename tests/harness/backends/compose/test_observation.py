@@ -84,11 +84,11 @@ def test_doctor_corrects_the_port_and_the_members(raftstorm):
 def test_the_survey_of_a_search_leaves_out_a_service_that_turns_out_to_be_no_node(raftstorm):
     services = {
         "kv": {"environment": {"SERVE": 8080, "CALL": "meta/70"}, "expose": [8080]},
-        "meta": {"environment": {"LISTEN": 70}},
+        "meta": {"environment": {"LISTEN": 70}, "command": "timeout 600 python3 /program.py"},
         "shell": {"command": "sleep infinity", "expose": [2]},
     }
     output = raftstorm(services, "explore", "--runs=1", "--time-limit=10", ports=(8080,), nemesis="pause")
-    table = [line for line in output.partition("how long writes stopped")[2].splitlines() if line.startswith("  ")]
+    table = output.partition("which failure followed:\n")[2].partition("tried: ")[0].splitlines()
     assert [line.split()[0] for line in table] == ["role", "kv", "meta"], output
 
 
