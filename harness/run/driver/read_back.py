@@ -71,6 +71,8 @@ class ReadBack:
             for key in keys:
                 self._last_reads.pop(key, None)
                 self._last_reads[key] = event
+            if event.probe:  # a checker may need a read of every key, even of one on which all probes failed
+                self._written.update(dict.fromkeys([*keys, *written_keys(event)]))
         elif event.type is EventType.OK:
             for key in self._reading.pop(event.process, ()):
                 self._unread.pop(key, None)

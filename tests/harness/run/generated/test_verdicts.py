@@ -28,8 +28,8 @@ READ_ONLY = Misbehaviour("fail", ("write", "cas"), None, "all", 0, "never")
     "seeds",
     [
         pytest.param(range(8), id="quick"),
-        pytest.param(range(8, 50), id="more", marks=pytest.mark.heavy),
-        pytest.param(range(50, 2000), id="all", marks=pytest.mark.slow),
+        pytest.param([*range(8, 40), 109, 137, 358, 1240], id="more", marks=pytest.mark.heavy),
+        pytest.param(range(40, 2000), id="all", marks=pytest.mark.slow),
     ],
 )
 def test_generated_cases(seeds):
