@@ -20,6 +20,7 @@ from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world.virtual import VirtualWorld
+from tests.sampling import slow_after
 from tests.workloads.memory_system import MemorySession, MemorySystem
 from tests.workloads.runs import NODES, OPTIONS
 
@@ -86,7 +87,7 @@ def is_valid(name: str, at_least_once: bool, seed: int, path: Path, *, loses: bo
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", slow_after(1, range(3)))
 @pytest.mark.parametrize(
     ("name", "at_least_once"),
     [*((name, False) for name in (*WITH_STATE, "rw-register", "sessions")), ("queue", True), ("stream", True)],
