@@ -9,7 +9,7 @@ fault, `between_faults` then takes four steps:
 
 1. Send a *fresh* request, unless one was accepted since the last fault, which may have lost all earlier ones.
 2. Wait until work has resumed.
-3. Wait while the backlog shrinks.
+3. Wait while the backlog shrinks. If the load is paused, the fault is meant for idle workers, so all of it counts.
 4. Wait until each lagging replica has advanced.
 """
 
@@ -23,7 +23,7 @@ import msgspec
 
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, Backlog, Key, ReplicaLag
 from raftstorm.checkers.cluster.silences import RecoveryTerms
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
@@ -73,7 +73,8 @@ class ProgressWait:
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
         """When to stop waiting for the first completed work. Some systems show no work during the main phase."""
         self._handled_fault_end_ns: int | None = None
-        """The end of the last fault for which step 3 has run. It runs only once after each fault."""
+        """The end of the last fault for which step 3 has run. Under load, it runs only once after each fault."""
+        self._is_load_paused = False
         self._last_poll_ns = -1
         self._probes = count()
         self._fresh_elements = count(FIRST_FRESH_ELEMENT)
@@ -85,6 +86,11 @@ class ProgressWait:
         if terms.work_limit_s is not None:
             recorder.subscribe(self.backlog.observe)
             recorder.subscribe(self._observe_addition)
+            recorder.subscribe(self._observe_load)
+
+    def _observe_load(self, event: Event) -> None:
+        if event.process == NEMESIS and event.f == LOAD and event.fault is None:
+            self._is_load_paused = event.value["per_second"] == 0
 
     def _observe_addition(self, event: Event) -> None:
         if event.f != "add" or event.type is EventType.INVOKE or event.key not in self.backlog.reads:
@@ -135,7 +141,8 @@ class ProgressWait:
         if self.terms.work_limit_s is not None:
             await self._wait_while(self._is_work_yet_to_resume, UNCONFIRMED_LIMITS * self.terms.work_limit_s)
         last_fault_end_ns = self.backlog.quiet.since_ns
-        if self._handled_fault_end_ns != last_fault_end_ns:  # a second wait would be for a burst of the schedule
+        # Under load, a second wait would be for a burst of the schedule.
+        if self._is_load_paused or self._handled_fault_end_ns != last_fault_end_ns:
             self._handled_fault_end_ns = last_fault_end_ns
             await self._wait_while_backlog_shrinks()
         return not self.has_stalled and await self.for_replicas()
@@ -180,7 +187,8 @@ class ProgressWait:
                 return
 
     def _is_behind(self) -> bool:
-        return self.backlog.is_behind(self._world.now()) and not self.has_stalled
+        due_ns = self._world.now() + (IN_PROGRESS_NS if self._is_load_paused else 0)
+        return self.backlog.is_behind(due_ns) and not self.has_stalled
 
     def _count_waiting(self) -> int:
         return sum(map(len, self.backlog.waiting().values()))

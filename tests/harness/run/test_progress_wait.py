@@ -7,7 +7,7 @@ import pytest
 
 from raftstorm.checkers.cluster.progress import NS
 from raftstorm.checkers.cluster.silences import RecoveryTerms
-from raftstorm.checkers.events import NEMESIS, EventType
+from raftstorm.checkers.events import LOAD, NEMESIS, EventType
 from raftstorm.harness.run.driver.progress_wait import FIRST_FRESH_ELEMENT, MAX_FRESH_REQUESTS, ProgressWait
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -106,6 +106,23 @@ def test_the_next_fault_waits_until_work_goes_on(delays_s, fresh_delay_s, advanc
     assert application.after_a_fault(delays_s) == (advances, about(waited_s))
     assert len(application.fresh) == 1
     assert application.reads <= application.now_s + 2
+
+
+@pytest.mark.parametrize(("rate", "waited_s"), [(0, 3), (200, 0)])
+def test_a_fault_waits_for_idle_workers_only_if_the_load_is_paused(rate, waited_s):
+    application = Application()
+
+    async def after_a_burst():
+        await application.wait.between_faults()
+        began_s = application.now_s
+        for delay_s in (1, 2, 3):
+            application.add(10 + delay_s, delay_s)
+        application.recorder.record(type=EventType.INFO, process=NEMESIS, f=LOAD, value={"per_second": rate})
+        await application.world.sleep(0.1)
+        await application.wait.between_faults()
+        return application.now_s - began_s
+
+    assert application.after_a_fault([0], after_a_burst)[0] == about(waited_s)
 
 
 @pytest.mark.parametrize(("refusals", "attempts"), [(1, 2), (99, MAX_FRESH_REQUESTS)])
