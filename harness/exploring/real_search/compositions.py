@@ -335,7 +335,9 @@ Composition = ImmediateStrike | TriggeredStrike
 def compositions(context: RunContext, moments: list[Moment]) -> Iterator[Composition]:
     """Yields the strikes that suit the cluster, in the order of the tables."""
     all_nodes = "all nodes"
-    if context.space.supporting_roles:
+    if len(context.replicas) == 1:  # as the survey names it, so that avoiding one episode avoids both
+        all_nodes = context.role.name if context.space.roles else "the server"
+    elif context.space.supporting_roles:
         replica_roles = dict.fromkeys(context.space.roles[node] for node in context.replicas)
         all_nodes = f"all nodes of {' and '.join(replica_roles)}"
     yield from _immediate_strikes(context, all_nodes)

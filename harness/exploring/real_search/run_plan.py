@@ -92,7 +92,9 @@ class NextRun:
         context, planner = self._create_planner(unrestricted, setting_names(choices["param"]))
         survey = self._pending_survey(unrestricted, self.running)  # it avoids nothing, since it plays each fault once
 
+        leaderless_cells: tuple[Cell, ...] = ()
         if calibration := self._calibration_episodes(context, planner):
+            leaderless_cells = _cells(unrestricted)
             unrestricted, episodes, limit_s = calibration
             choices |= {"time-limit": limit_s}
         else:
@@ -118,6 +120,7 @@ class NextRun:
             has_latency=context.background.has_latency,
             avoided=tuple(sorted(context.avoided)),
             cells=_cells(unrestricted),
+            leaderless_cells=leaderless_cells,
         )
 
     def is_surveying(self) -> bool:

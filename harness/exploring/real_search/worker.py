@@ -49,7 +49,6 @@ from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of,
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
-from raftstorm.results.views.survey_table import ONE_NODE, THE_LEADER
 
 SIGNALS_FILE: Final = "signals"
 """Has one character for each interrupt that the runs should act on: the first stops them, and the second aborts."""
@@ -84,6 +83,8 @@ class RealTrial:
     has_latency: bool = False
     avoided: tuple[str, ...] = ()
     cells: tuple[Cell, ...] = ()
+    leaderless_cells: tuple[Cell, ...] = ()
+    """A calibration assumes a leader. These replace its `cells` if there turns out to be none."""
     path: Path | None = None
     """Where a trial of the shrinker is stored. A run of the search itself has none."""
     mailbox: Path | None = None
@@ -270,20 +271,29 @@ def _measure(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) ->
     reach = measure(folder, decode_verdict(verdict).availability.failovers, trial.script, trial.episodes)
     if reach is None:
         return None
-    cells = list(trial.cells)
-    if not reach.followers:  # a calibration has only assumed a leader
-        led_roles = {node["role"] for node in folder.run().get("topology", ()) if node["reports_leader"]}
-        for position, cell in enumerate(cells):
-            if cell.target == THE_LEADER and cell.role not in led_roles:
-                cells[position] = msgspec.structs.replace(cell, target=ONE_NODE)
+    if trial.leaderless_cells and not reach.followers:
+        trial = _without_leader(trial)
+        folder.save_schedule(write_script(trial.script))  # a shrunk run takes the names of its episodes from there
+        return _measure(trial, verdict, folder)
     return msgspec.structs.replace(
         reach,
         families=tuple(trial.families),
         background=trial.background,
         has_latency=trial.has_latency,
         avoided=trial.avoided,
-        cells=tuple(cells),
+        cells=trial.cells,
     )
+
+
+def _without_leader(trial: RealTrial) -> RealTrial:
+    """Renames the episodes that were aimed at a leader, and so have hit a random node."""
+    by_key = {cell.key: cell for cell in trial.leaderless_cells}
+    cells = tuple(by_key.get(cell.key, cell) for cell in trial.cells)
+    names = {old.episode: new.episode for old, new in zip(trial.cells, cells, strict=True)}
+    episodes = [each._replace(name=names.get(each.name, each.name)) for each in trial.episodes]
+    faults = tuple(replace(each, episode=names.get(each.episode, each.episode)) for each in trial.script.faults)
+    script = replace(trial.script, faults=faults)
+    return replace(trial, cells=cells, leaderless_cells=(), episodes=episodes, script=script)
 
 
 def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[tuple[str, ...], dict[str, int]]:

@@ -133,6 +133,13 @@ def test_a_role_gets_the_deeper_episodes_and_the_words_that_fit_its_properties(s
 PIPELINE = [tier("front", calls=["back"]), tier("back")]
 
 
+@pytest.mark.parametrize("tiers", [[tier("front")], PIPELINE])
+def test_the_kill_of_a_single_server_has_one_name_under_which_it_is_avoided(tiers):
+    context = context_for(tiers, ["kill"])
+    names = {strike.name for strike in compositions(context, []) if strike.family == "crash"}
+    assert {name for name in names if name.startswith("kill")} == {survey_rows(context)[0].name}
+
+
 def test_the_users_own_faults_are_surveyed_and_a_kill_stands_in_for_faults_that_the_pool_lacks():
     context = context_for(PIPELINE, ["kill", "clock"])
     context = replace(context, space=Overridden(context.space, own_kinds={"clock"}))

@@ -1,5 +1,7 @@
 """How the verdict of one run becomes the outcome that a search keeps. The test stands in for the cluster."""
 
+import tomllib
+
 import msgspec
 import pytest
 
@@ -104,9 +106,12 @@ def test_a_run_that_latency_kept_from_serving_is_inconclusive(execute, monkeypat
     assert execute(verdict_of(), has_latency=True)[0].verdict is verdict
 
 
-def test_the_table_names_no_leader_that_was_only_assumed(execute):
-    outcome, _ = execute(verdict_of(), cells=(Cell("db", "kill", "kill the leader", target="the leader"),))
-    assert outcome.reach.cells[0].target == "one node"
+def test_nothing_names_a_leader_that_was_only_assumed(execute, tmp_path):
+    assumed, true = Cell("db", "kill", "a", target="the leader"), Cell("db", "kill", "kill one node", target="one node")
+    outcome, _ = execute(verdict_of(lost()), cells=(assumed,), leaderless_cells=(true,))
+    assert outcome.reach.cells == (true,)
+    faults = tomllib.loads((tmp_path / "run/schedule.toml").read_text())["fault"]
+    assert [fault.get("episode") for fault in faults] == [None, "kill one node", None, "b"]
 
 
 def test_an_outcome_has_the_plan_and_the_corrected_services_and_a_reduction_measures_nothing(execute, tmp_path):
