@@ -200,13 +200,20 @@ def before_miss(miss: Miss, evidence: Evidence) -> Related:
     begin_ns = last_seen.invoke.time
     if miss.is_lost and not miss.sightings:
         begin_ns = min(attempts_at(miss.write, evidence)[0].invoke.time, _last_kept_ns(miss.write, evidence))
-    elif last_line(servers, REPLACED_DATA, miss.written, begin_ns, evidence):
-        begin_ns = miss.write.invoke.time  # this server may have lost the write while another still returned it
+    elif _missed_a_replica(miss, evidence) or last_line(servers, REPLACED_DATA, miss.written, begin_ns, evidence):
+        begin_ns = miss.write.invoke.time  # one server may have lost the write while another still returned it
     if evidence.is_forwarded(miss.write) and not miss.sightings:
         servers = []  # any service may have dropped the request
     elif miss.is_lost:
         servers = [*servers_of(miss.write, evidence), *servers]
     return in_interval(begin_ns, first_missed.done_ns, servers, evidence)
+
+
+def _missed_a_replica(miss: Miss, evidence: Evidence) -> bool:
+    """Returns True if nodes serve reads from copies of their own, and one of them has never shown the write."""
+    later = (op for op in evidence.on_key(miss.write.key) if op.invoked > miss.write.returned)
+    readers = {op.node for op in later if op.invoke.read == "eventual" and op.outcome is EventType.OK}
+    return not evidence.is_forwarded(miss.write) and bool(readers - {read.node for read in miss.sightings})
 
 
 def _last_kept_ns(lost: Operation, evidence: Evidence) -> int:

@@ -26,7 +26,7 @@ def mistakes(case, verdict):
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param([*range(46), 71, 300, 590], id="some", marks=pytest.mark.heavy),
+        pytest.param([*range(46), 71, 125, 300, 590], id="some", marks=pytest.mark.heavy),
         pytest.param(range(46, 600), id="more", marks=pytest.mark.slow),
     ],
 )

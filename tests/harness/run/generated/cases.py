@@ -1,6 +1,6 @@
 """Draws systems whose truth is known: a shape, workloads, a schedule, and at most one misbehaviour."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from random import Random
 
 LIMIT_S = 20
@@ -36,7 +36,8 @@ class Fault:
 @dataclass(frozen=True)
 class Misbehaviour:
     how: str
-    """Requests "fail", "hang" or have "no effect"; or "work stops", or a "replica stops"."""
+    """Requests "fail", "hang" or have "no effect"; or "work stops", a "replica stops", or the fault
+    makes the nodes "forget to replicate" their last additions, which the "next restart" then deletes."""
     methods: tuple
     node: str | None
     keys: str
@@ -67,6 +68,8 @@ class Case:
     interrupted_s: float | None = None
     pauses_load: bool = False
     """Whether the load ends as the first fault is healed, so that only probes follow."""
+    replicates_later: bool = False
+    """Whether each node accepts additions alone, and serves reads from its own copy."""
 
     @property
     def roles(self):
@@ -89,7 +92,7 @@ def draw(seed):
         faults.append(Fault(rng.choice(["kill", "kill", "pause"]), rng.choice(list(SHAPES[shape])), at_s, 1))
         at_s += rng.choice([2, 5, 5, LIMIT_S + 15])
     final_restart = rng.random() < 0.6
-    return Case(
+    case = Case(
         seed,
         shape,
         workloads,
@@ -105,6 +108,11 @@ def draw(seed):
         pauses_load=rng.random() < 0.15,
         early_keys=rng.choice([0, 1]),
     )
+    if shape != "symmetric" or rng.random() >= 0.2:
+        return case
+    after, ends = rng.randrange(len(case.faults)), rng.choice(["next restart", "never"])
+    misbehaviour = case.misbehaviour and Misbehaviour("forget to replicate", (), None, "all", after, ends)
+    return replace(case, workloads=("set",), misbehaviour=misbehaviour, replicates_later=True)
 
 
 def _misbehaviour(rng, shape, workloads, occasions):

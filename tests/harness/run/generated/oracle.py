@@ -22,6 +22,8 @@ def truth(case, outcome):
         return "interrupted", ("unknown",)
     if bad is None or bad.ends == "in time":
         return "correct", ("valid",)
+    if case.replicates_later:
+        return ("lasting failure", ("invalid",)) if system.forgotten else ("correct", ("valid",))
     limit_s = WORK_LIMIT_S if bad.how == "work stops" else LIMIT_S
     until_s = min(system.ended_s, outcome.run["run_seconds"])
     times_s = [system.began_s, *(time for time in system.fault_times_s if system.began_s < time < until_s), until_s]
@@ -63,6 +65,8 @@ def mistake(case, outcome):
 
 def _is_false(case, anomaly):
     bad, details = case.misbehaviour, anomaly["details"]
+    if case.replicates_later:
+        return anomaly["kind"] not in ("lost", "diverged", "not-converged")
     if bad.how == "no effect":
         return anomaly["checker"] == "recovery"
     if bad.how in ("work stops", "replica stops"):

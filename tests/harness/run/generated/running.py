@@ -68,7 +68,7 @@ def _plan(case, system, schedule, options):
         "time_limit": 150 if case.waits else case.faults[-1].at_s + 3,
         "rate": 20 * len(case.workloads),
         "keys": 2,
-        "ops_per_key": 60,
+        "ops_per_key": 600 if case.replicates_later else 60,  # a lone copy is then still read after later faults
         "concurrency": str(case.concurrency),
         "read_mode": "eventual" if "eventual" in system.read_modes else None,
         "final_restart": case.final_restart,

@@ -11,6 +11,7 @@ from tests.harness.run.generated.cases import ASYNCHRONOUS, READS, UPDATES, WORK
 READ_METHODS = ("read", "set_read", "counter_read")
 WORKLOAD_OF_PREFIX = {"r": "register", "set": "set", "counter": "counter", "queue": "queue", "lock": "lock"}
 JOB_S = 0.3
+REPLICATION_S = 1.0
 
 
 class Session:
@@ -80,11 +81,15 @@ class Session:
                 self.system.jobs.append((elements, element))
             else:
                 elements.append(element)
+            if self.system.case.replicates_later:
+                self.system.origins[key, element] = self.node, self.system.now_s + REPLICATION_S
         return Response()
 
     async def set_read(self, key, **_):
         await self.request("set_read", key)
-        return Response(value=sorted(self.data.get(key, [])))
+        return Response(
+            value=sorted(each for each in self.data.get(key, []) if self.system.holds(self.node, key, each))
+        )
 
     async def counter_add(self, key, amount):
         if await self.request("counter_add", key):
@@ -133,7 +138,7 @@ class System:
 
     def __init__(self, case, world):
         self.case, self.world, self.misbehaviour = case, world, case.misbehaviour
-        self.read_modes = ("eventual",) if case.shape in ASYNCHRONOUS else ("linearizable",)
+        self.read_modes = ("eventual",) if case.shape in ASYNCHRONOUS or case.replicates_later else ("linearizable",)
         self.data, self.jobs, self.index = {}, deque(), 1
         self.down, self.paused, self.starts, self.primary = set(), set(), Counter(), "n1"
         self.fault_times_s = []
@@ -141,6 +146,8 @@ class System:
         self.began_s = self.ended_s = inf
         self.old_keys = []
         self.stopped_replica, self.stopped_index, self.lags = None, 0, []
+        self.origins, self.forgotten = {}, []
+        """For each addition that is replicated later, its node and when the others get it."""
 
     @property
     def now_s(self):
@@ -154,6 +161,12 @@ class System:
         if bad is None or not self.is_in_state(bad.how) or method not in bad.methods or bad.node not in (None, node):
             return None
         return bad.how if bad.keys == "all" or (key in self.old_keys) == (bad.keys != "new") else None
+
+    def holds(self, node, key, element):
+        origin, replicated_s = self.origins.get((key, element), (node, 0))
+        if (key, element) in self.forgotten:
+            return node == origin and self.now_s < self.ended_s
+        return node == origin or replicated_s <= self.now_s
 
     async def work(self):
         while True:
@@ -198,6 +211,8 @@ class System:
         return Evidence(effective=not (self.down or self.paused))
 
     def begin(self, affected, names):
+        if self.misbehaviour and self.misbehaviour.after == len(self.fault_times_s):
+            self.forgotten = [each for each, (_, replicated_s) in self.origins.items() if replicated_s > self.now_s]
         self.fault_times_s.append(self.now_s)
         affected.update(names)
         if self.primary in names:
