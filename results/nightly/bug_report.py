@@ -20,6 +20,7 @@ from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import HistoryError
+from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
@@ -40,7 +41,7 @@ MAX_FAULTS: Final = 6
 MAX_LOG_LINES: Final = 5
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")
 _FILE_OPTIONS: Final = (
-    ("compose", "the services and their configuration"),
+    ("compose", "the services, with the files that it mounts or builds from"),
     ("compose-override", "changes to the services"),
     ("system", "the client, with the request that each operation sends"),
     ("plugin", "an extension of the test"),
@@ -134,7 +135,8 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     related = listing(anomaly.details.get(triggers.CANDIDATES))
     likeliest = sorted(faults, key=lambda fault: (fault.id not in related, -fault.from_ns))[:MAX_FAULTS]
     steps = [f"Start {join_and(evidence.nodes or ['the system'])} without any data.", *_load(evidence)]
-    steps += [_fault_step(fault, evidence) for fault in faults if fault in likeliest]
+    timed = [(fault.onset().latest, _fault_step(fault, evidence)) for fault in faults if fault in likeliest]
+    steps += [step for _, step in sorted([*timed, *_pause_steps(likeliest, evidence)])]
     if anomaly.key is not None:
         steps.append("Read the keys again, and compare the results with the earlier responses.")
     yield "\n".join(f"{position}. {escape(step)}" for position, step in enumerate(steps, start=1))
@@ -156,6 +158,14 @@ def _load(evidence: Evidence) -> Iterator[str]:
         rate += f" and at times {max(loads):g}"
     requests = ", ".join("compare-and-set" if kind == "cas" else kind for kind in kinds)
     yield f"Keep sending requests ({requests}) to {join_and(nodes)}{rate}, and record the responses."
+
+
+def _pause_steps(faults: Sequence[Fault], evidence: Evidence) -> Iterator[tuple[int, str]]:
+    """Yields each pause of the load in which one of these faults began or ended, with its time."""
+    for from_ns, until_ns in load_pauses(evidence.nemesis):
+        if any(from_ns <= time <= until_ns for each in faults for time in (each.from_ns, each.until_ns)):
+            end = format_time(until_ns) if until_ns < evidence.end_ns else "the faults have ended"
+            yield from_ns, f"At {format_time(from_ns)}, pause the requests until {end}."
 
 
 def _fault_step(fault: Fault, evidence: Evidence) -> str:

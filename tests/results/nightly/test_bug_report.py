@@ -7,6 +7,7 @@ import msgspec
 import pytest
 from markdown_it import MarkdownIt
 
+from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import failure_groups
@@ -26,9 +27,10 @@ EVENTS = [op(1000, "write", 3), op(2000, "write", None), POWER, op(6000, "read",
 
 @pytest.fixture
 def report(tmp_path):
-    def write(kind="stale-read", param="sync=true", **details):
+    def write(kind="stale-read", param="sync=true", loads=(), **details):
         evidence = run(
             *EVENTS,
+            *loads,
             options={"param": [param], "system": "system.py", "compose": "compose.yml", "rate": 30.0},
             images={"n1": {"name": "store:1.2", "id": "sha256:abc"}},
             shrunk="power off n1, once: fails in 4 of 5 runs",
@@ -61,6 +63,14 @@ def test_a_report_says_what_is_broken_and_how_to_provoke_it(report):
     }.items():
         assert [phrase for phrase in phrases if phrase not in sections[section]] == []
     assert "freeze" not in sections["Steps"], "that fault came after the failure"
+
+
+def test_the_steps_have_the_pauses_of_the_load_around_their_faults(report):
+    loads = [
+        Event(index=0, time=time * MS, process=NEMESIS, type=EventType.OK, f=LOAD, value={"per_second": rate})
+        for time, rate in {1200: 0, 1500: 30, 3000: 0, 5500: 30}.items()
+    ]
+    assert "3. At 3.0 s, pause the requests until 5.5 s.\n4. At 4.0 s, cut the power" in report(loads=loads)
 
 
 def test_log_text_stays_text(report):
