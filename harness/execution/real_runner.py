@@ -64,6 +64,7 @@ from raftstorm.harness.run.provenance import describe_run, with_images
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import write_script
+from raftstorm.harness.shell.node_status import idle_worker_advice
 from raftstorm.harness.shell.reachability_probe import peer_host_and_port
 from raftstorm.harness.shell.server import LOG, start_node
 from raftstorm.harness.shell.sockets import read_sockets
@@ -342,6 +343,10 @@ class Runner:
             warning = f"the run begins although the cluster is not whole after {timeout_s:g} s: {problem}"
             log.warning("%s", warning)
             self._display.echo(f"warning: {warning}")
+            return
+        for node in cluster.nodes:
+            if advice := await idle_worker_advice(self._system, node):
+                self._display.echo(f"warning: {advice}")
 
     async def _record_version(self, world: RealWorld, cluster: Cluster) -> None:
         if isinstance(self._system, ReportsVersion) and self.run["tested"]["version"] is None:

@@ -53,9 +53,25 @@ async def _is_up(system: System, node: Node) -> bool:
     """Returns whether a supporting node has finished starting. Before that, a fault would test nothing."""
     is_worker = not node.layout.supporting_ports
     if is_worker:
-        wait_s = max(MIN_CONNECT_WAIT_S, CONNECT_WAIT_SHARE * traits(system).startup_timeout_s)
-        return not await is_starting(node, wait_s)
+        return not await is_starting(node, _connect_wait_s(system))
     return await is_listening(node)
+
+
+def _connect_wait_s(system: System) -> float:
+    return max(MIN_CONNECT_WAIT_S, CONNECT_WAIT_SHARE * traits(system).startup_timeout_s)
+
+
+async def idle_worker_advice(system: System, node: Node) -> str | None:
+    """After the start-up, says how to shorten it if it has waited in vain for a worker to connect."""
+    wait_s = _connect_wait_s(system)
+    is_worker = node.layout.supporting_ports is not None and not node.layout.supporting_ports
+    with suppress(ControlError, FaultError):
+        if is_worker and wait_s > MIN_CONNECT_WAIT_S and await is_starting(node, 10 * wait_s):
+            return (
+                f"{node.name} has no port, and connected to nothing in {wait_s:g} s. If it connects only when it has "
+                "work, lower startup_timeout_s to shorten this wait."
+            )
+    return None
 
 
 async def is_listening(node: Node) -> bool:
