@@ -82,7 +82,9 @@ def _unused_attributes(plan: Plan) -> Iterator[str]:
     client = getattr(plan.system, "client", None)
     needed = {protocol for workload in plan.workloads for protocol in getattr(workload, "needs", ())}
     users = dict(ATTRIBUTE_USERS)
-    if convergent_mode(plan) is None:  # otherwise the final reads of every workload use this timeout
+    declared = traits(plan.system)
+    # Otherwise the final reads of every workload use this timeout, or it sets the recovery limit.
+    if convergent_mode(plan) is None and declared.convergence_timeout_s <= declared.startup_timeout_s:
         users["convergence_timeout_s"] = (session.Queues,)
     for name, protocols in users.items():
         default = getattr(Traits(), name)
