@@ -80,7 +80,12 @@ from raftstorm.results.analysis.cause.misapplied_commands import (
 )
 from raftstorm.results.analysis.cause.missed_writes import DUPLICATES, Miss, find_miss, lost_additions, missed_delete
 from raftstorm.results.analysis.cause.node_failures import crash_cause, outage_cause
-from raftstorm.results.analysis.cause.related_faults import Related, related_faults, without_effect_since
+from raftstorm.results.analysis.cause.related_faults import (
+    Related,
+    members_differ,
+    related_faults,
+    without_effect_since,
+)
 from raftstorm.results.analysis.cause.stale_reads import HOLDS_ALL, deposed_leader, new_leader
 from raftstorm.results.analysis.cause.stalled_work import stall_cause
 from raftstorm.results.analysis.cause.suspects import Suspects, find_suspects
@@ -128,6 +133,7 @@ class _Case:
     operations: Sequence[Operation]
     shard: Evidence
     """The run's evidence, narrowed to the replication group of the operations."""
+    has_diverged: bool = False
 
     def miss(self) -> Miss | None:
         """Returns the read that failed to see a write, with that write, if the anomaly has one."""
@@ -137,7 +143,7 @@ class _Case:
     def related(self) -> Related:
         if self.anomaly.kind == "assertion-failed":  # it has no time, so it is unknown which faults preceded it
             return Related(0, self.shard.end_ns, [], [])
-        return related_faults(self.anomaly, self.shard)
+        return related_faults(self.anomaly, self.shard, has_diverged=self.has_diverged)
 
     def suspects(self, write: Operation | None = None) -> Suspects:
         """Returns the nodes that served it or that it names, each with the period in which it went wrong."""
@@ -151,13 +157,13 @@ def causes(anomalies: Sequence[StoredAnomaly], evidence: Evidence, stale: Set[in
     """Returns the causes of a verdict's anomalies, the most important first.
 
     `stale` has the event indexes of the run's stale reads."""
-    unexplained, outages = [], []
+    unexplained, outages, has_diverged = [], [], members_differ(anomalies)
     for position, anomaly in enumerate(anomalies):
         if anomaly.kind in OUTAGE_CAUSES:
             outages.append(OUTAGE_CAUSES[anomaly.kind](position, anomaly, evidence))
         else:
             operations = evidence.operations_at(anomaly.operations)
-            unexplained.append(_Case(position, anomaly, operations, evidence.about(operations)))
+            unexplained.append(_Case(position, anomaly, operations, evidence.about(operations), has_diverged))
 
     violations = _find_violations(unexplained, evidence)
     result = _causes_from_violations(violations, anomalies, evidence)

@@ -77,8 +77,16 @@ def or_earlier(related: Related, evidence: Evidence) -> Related:
     return related._replace(faults=earlier)
 
 
-def related_faults(anomaly: StoredAnomaly, evidence: Evidence, *, at_failover: bool = False) -> Related:
-    """`at_failover` says that the anomaly's write went to a leader that was being deposed."""
+def members_differ(anomalies: Sequence[StoredAnomaly]) -> bool:
+    return any(anomaly.kind == "members-differ" for anomaly in anomalies)
+
+
+def related_faults(
+    anomaly: StoredAnomaly, evidence: Evidence, *, at_failover: bool = False, has_diverged: bool = False
+) -> Related:
+    """`at_failover` says that the anomaly's write went to a leader that was being deposed.
+
+    If a member `has_diverged`, it can return a wrong result at any later time. Only a missing write dates the harm."""
     node = anomaly.details.get("node") or _odd_member(anomaly)
     nodes = [node] if isinstance(node, str) else []
     operations = evidence.operations_at(anomaly.operations)
@@ -87,7 +95,9 @@ def related_faults(anomaly: StoredAnomaly, evidence: Evidence, *, at_failover: b
         return or_earlier(_before_outage(anomaly, nodes, evidence), evidence)
     if anomaly.kind == NODE_FAILED and time_ns is not None:
         return before_crash(Crash(anomaly, time_ns, evidence), evidence)
-    if operations:
+    if operations and has_diverged and not find_miss(anomaly.kind, operations, evidence):
+        time_ns = max(operation.done_ns for operation in operations)
+    elif operations:
         return before_wrong_result(anomaly.kind, operations, evidence.about(operations), at_failover=at_failover)
     return in_interval(0, time_ns or evidence.end_ns, nodes, evidence, latest_first=True)
 
