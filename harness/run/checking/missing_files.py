@@ -28,7 +28,7 @@ from raftstorm.harness.run.checking.accident import Accident
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.coordinator import Interrupted
 from raftstorm.harness.run.driver.final_restart import PHASE, READS_PHASE
-from raftstorm.harness.run.driver.real_steps import FINAL_CALL_TIMEOUT_S
+from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import listing

@@ -44,9 +44,9 @@ from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
-from raftstorm.harness.run.driver.real_steps import FINAL_CALL_TIMEOUT_S, RealSteps
+from raftstorm.harness.run.driver.real_steps import RealSteps
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.recovery_wait import recovery_terms
+from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S, recovery_terms
 from raftstorm.harness.run.driver.replica_comparison import (
     CONVERGENCE_TIMEOUT_S,
     States,

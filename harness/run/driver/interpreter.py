@@ -158,9 +158,12 @@ class Interpreter:
             self.freed(thread.number)
 
     async def extend_timeout(self, timeout_s: float) -> None:
-        """Continues with new clients that have this timeout, if it is longer. Call it between two runs."""
+        """Continues with new clients that have this timeout, if it is longer.
+
+        During a run, a client is replaced only once it fails, because its process may hold a lock."""
         if timeout_s * NS > self._call_timeout_ns:
             self._call_timeout_ns, self.extended_timeout_s = round(timeout_s * NS), timeout_s
+        if not self._running and any(thread.has_old_timeout for thread in self._threads):
             await self.replace_processes()
 
     async def close(self) -> None:
@@ -309,6 +312,11 @@ class _Thread:
         self._client = nemesis
         self._invocation: Invocation | None = None
         self._submitted: Future[None] = world.future()
+        self._timeout_s: float | None = None
+
+    @property
+    def has_old_timeout(self) -> bool:
+        return self._timeout_s != self._interpreter.extended_timeout_s
 
     def submit(self, invocation: Invocation) -> None:
         self._invocation = invocation
@@ -336,6 +344,7 @@ class _Thread:
         await self._complete(self._invocation, completion, retire=True)
 
     async def retire(self) -> None:
+        self._timeout_s = self._interpreter.extended_timeout_s
         if isinstance(self.process, int):
             self.process += self._interpreter.concurrency
             await self.close_client()
@@ -356,6 +365,7 @@ class _Thread:
             await self._world.sleep(completion.back_off_s)
         if self._invocation is invocation:  # else it was abandoned
             retire = completion.type is EventType.INFO or not healthy
+            retire |= completion.type is EventType.FAIL and self.has_old_timeout
             await self._complete(invocation, completion, retire)
 
     async def _call(self, invocation: Invocation) -> tuple[Completion, bool]:

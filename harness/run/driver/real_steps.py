@@ -16,13 +16,11 @@ from raftstorm.harness.run.driver.progress_wait import ProgressWait
 from raftstorm.harness.run.driver.queue_drain import QueueDrain
 from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.recovery_wait import RecoveryWait
+from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S, RecoveryWait
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
 
-FINAL_CALL_TIMEOUT_S: Final = 3.0
-"""Final reads on real nodes get at least the default timeout. They may be large, and the verdict needs every one."""
 BEFORE_HOOK_S: Final = 5.0
 
 

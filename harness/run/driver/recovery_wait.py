@@ -14,6 +14,7 @@ from typing import Final, TypeVar
 from raftstorm.checkers.cluster.silences import (
     CLIENT_BUG,
     CLUSTER,
+    TIMEOUTS,
     RecoveryTerms,
     Service,
     Silence,
@@ -36,6 +37,11 @@ from raftstorm.harness.world import World
 
 T = TypeVar("T")
 
+FINAL_CALL_TIMEOUT_S: Final = 3.0
+"""Final reads on real nodes get at least the default timeout. They may be large, and the verdict needs every one."""
+SHORT_TIMEOUTS_S: Final = 5.0
+"""All requests get that timeout once a service has timed out for this long without a fault. A client reconnects after
+each timeout, so a shorter one can itself keep a healthy server from serving."""
 MARGIN_S: Final = 0.5
 """The wait exceeds the limit by this much, so that the history surely covers the limit."""
 CONFIRMATION_S: Final = 2.0
@@ -66,6 +72,10 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
 
 def _is_up(status: Status | None) -> bool:
     return status is not None and status.role != UNAVAILABLE
+
+
+def _keeps_timing_out(silence: Silence) -> bool:
+    return silence.length_s >= SHORT_TIMEOUTS_S and any(error_code(error) in TIMEOUTS for error in silence.errors)
 
 
 def _sample(services: Sequence[Service]) -> Sequence[Service]:
@@ -221,12 +231,14 @@ class RecoveryWait:
         remaining = list(dict.fromkeys(services))
         damaged = self.silences.damaged_nodes(0, inf)
         excused = {each for each in remaining if each.node in damaged}
-        call_timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
 
         async def probe() -> bool:
             nonlocal progress_ns
             self._observe_polls()
             silent = self.silences.current()
+            if any(_keeps_timing_out(silent[each]) for each in remaining if each in silent):
+                await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+            call_timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s
             confirmed = {each for each in silent if silent[each].until_ns >= began_ns + CONFIRMATION_S * NS}
             failing_nodes = {each.node for each in confirmed}
             for each in [*remaining]:

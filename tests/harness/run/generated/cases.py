@@ -70,6 +70,8 @@ class Case:
     """Whether the load ends as the first fault is healed, so that only probes follow."""
     replicates_later: bool = False
     """Whether each node accepts additions alone, and serves reads from its own copy."""
+    reconnect_s: float = 0
+    """How long a connection takes after a restart. The clients then have a shorter timeout, as in a search."""
 
     @property
     def roles(self):
@@ -109,7 +111,7 @@ def draw(seed):
         early_keys=rng.choice([0, 1]),
     )
     if shape != "symmetric" or rng.random() >= 0.2:
-        return case
+        return replace(case, reconnect_s=rng.choice([0, 1])) if case.waits and not case.misbehaviour else case
     after, ends = rng.randrange(len(case.faults)), rng.choice(["next restart", "never"])
     misbehaviour = case.misbehaviour and Misbehaviour("forget to replicate", (), None, "all", after, ends)
     return replace(case, workloads=("set",), misbehaviour=misbehaviour, replicates_later=True)

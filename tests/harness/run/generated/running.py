@@ -67,6 +67,7 @@ def _plan(case, system, schedule, options):
         "schedule": schedule.name,
         "time_limit": 150 if case.waits else case.faults[-1].at_s + 3,
         "rate": 20 * len(case.workloads),
+        "call_timeout": 0.4 if case.reconnect_s else 3,
         "keys": 2,
         "ops_per_key": 600 if case.replicates_later else 60,  # a lone copy is then still read after later faults
         "concurrency": str(case.concurrency),

@@ -36,9 +36,7 @@ class Session:
         if how == "hang":
             await system.world.sleep(self.timeout_s)
             raise Indefinite("timeout")
-        connected_to, self.connected_to = self.connected_to, system.starts[self.node]
-        if connected_to not in (None, self.connected_to):
-            raise Definite("broken-pipe")
+        await self.reconnect()
         self.reject_as_standby(method)
         if (
             method not in READ_METHODS
@@ -50,6 +48,16 @@ class Session:
             raise (Definite if system.case.seed % 2 else Indefinite)("internal: 500")
         system.index += 3 * (method not in READ_METHODS)
         return how is None
+
+    async def reconnect(self):
+        starts, reconnect_s = self.system.starts[self.node], self.system.case.reconnect_s
+        if reconnect_s and starts and self.connected_to != starts:
+            await self.system.world.sleep(min(reconnect_s, self.timeout_s))
+            if reconnect_s > self.timeout_s:
+                raise Indefinite("timeout")
+        connected_to, self.connected_to = self.connected_to, starts
+        if connected_to not in (None, starts):
+            raise Definite("broken-pipe")
 
     def reject_as_standby(self, method):
         case = self.system.case

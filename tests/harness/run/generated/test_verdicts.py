@@ -75,6 +75,14 @@ def test_the_main_phase_waits_for_writes_or_quotes_their_error():
     assert any("ever succeeded: not-ready: no volumes yet" in gap["text"] for gap in never["gaps"])
 
 
+@pytest.mark.heavy
+@pytest.mark.parametrize("shape", ["one node", "symmetric", "relay"])
+def test_a_timeout_that_is_too_short_for_reconnecting_does_not_end_the_schedule(shape):
+    faults = (Fault("kill", "n1", 4, 1), Fault("kill", "n1", 6, 1))
+    outcome = run_case(Case(1, shape, ("set",), faults, waits=True, reconnect_s=1))
+    assert (outcome.verdict["verdict"], outcome.verdict["faults"][0]["effective"]) == ("valid", 2)
+
+
 def test_probes_overwrite_no_key_before_its_last_final_read():
     history = run_case(HEALTHY).history
     restart = history.nemesis[-1].index
