@@ -300,11 +300,9 @@ def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple
     """Returns the reasons for an unknown verdict, and the counts of operations and faults that were not reached.
 
     A kind of fault that was never requested is no reason: the time limit cut it off, and a later run will have it."""
-    missing_counts = shortfalls(results)
     cut_off = {row["kind"] for row in verdict["faults"] if not row["asked"]}
-    if missing_counts and cut_off.issuperset(missing_counts):
-        return (), {}
-    return unknown_reasons(results), {name: count for name, count in missing_counts.items() if name not in cut_off}
+    others = [each for each in results if not (missing := shortfalls([each])) or not cut_off.issuperset(missing)]
+    return unknown_reasons(others), {name: count for name, count in shortfalls(others).items() if name not in cut_off}
 
 
 def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Result]) -> list[Finding]:

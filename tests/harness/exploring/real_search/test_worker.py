@@ -106,6 +106,11 @@ def test_a_run_that_latency_kept_from_serving_is_inconclusive(execute, monkeypat
     assert execute(verdict_of(), has_latency=True)[0].verdict is verdict
 
 
+def test_faults_that_were_cut_off_do_not_bury_the_reason_for_an_unknown_run(execute):
+    outcome, _ = execute(verdict_of(checkers=[NO_KILL, UNDECIDED], asked=0))
+    assert outcome.reasons == ("set: linearizability: out of time",)
+
+
 def test_nothing_names_a_leader_that_was_only_assumed(execute, tmp_path):
     assumed, true = Cell("db", "kill", "a", target="the leader"), Cell("db", "kill", "kill one node", target="one node")
     outcome, _ = execute(verdict_of(lost()), cells=(assumed,), leaderless_cells=(true,))
