@@ -319,6 +319,7 @@ MAX_SHUTDOWN_LINES: Final = 8
 _JAVA_EXCEPTION: Final = re.compile(r"(?:Caused by: )?((?:[\w$]+\.)+[\w$]*(?:Exception|Error)\b.*)")
 MAX_FAREWELL_LINES: Final = 2
 """How many lines such as "shutting down" may follow the error that ended a server."""
+_FAREWELL: Final = re.compile(r"\b(?:stopp|exit|abort|terminat|shut(?:ting)? ?down|bye\b)", re.IGNORECASE)
 
 
 def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
@@ -353,15 +354,16 @@ def _last_logged_java_exception(lines: Sequence[str]) -> Crash | None:
 
 
 def _last_error_line(lines: Sequence[str]) -> Crash | None:
-    """Returns the error in the last line, even if that has no severity, or else one that was logged just before."""
-    if error := logged_error(lines[-1]):
-        return error
-    prefix = _LINE_PREFIX.match(lines[-1])
-    message = lines[-1][prefix.end() if prefix else 0 :].strip()
+    """Returns the error in the last line or just before it. One without a severity may precede only a farewell."""
+    last, *earlier = reversed(lines[-MAX_FAREWELL_LINES - 1 :])
+    errors = [logged_error(last), _complaint(last), *map(logged_error, earlier)]
+    if _FAREWELL.search(last):
+        errors += map(_complaint, earlier[:1])
+    return next(filter(None, errors), None)
+
+
+def _complaint(line: str) -> Crash | None:
+    prefix = _LINE_PREFIX.match(line)
+    message = line[prefix.end() if prefix else 0 :].strip()
     sounds_like_error = _COMPLAINT.search(message) or (prefix and prefix["warning"])
-    if sounds_like_error and not message.startswith("{"):  # a JSON record states its severity, and it was not an error
-        return Crash(message)
-    for line in reversed(lines[-MAX_FAREWELL_LINES - 1 : -1]):
-        if error := logged_error(line):
-            return error
-    return None
+    return Crash(message) if sounds_like_error and not message.startswith("{") else None  # JSON states its severity

@@ -114,6 +114,8 @@ def test_a_failed_restart_is_reported_with_its_file_and_the_earlier_disk_error()
         (["ovsdb-server: I/O error: open: /data/kv.db failed"], "ovsdb-server: I/O error: open: # failed"),
         (["2026/12/28 23:30:12 could not bind port 80"], "could not bind port #"),
         (["12:00:01 ERROR no quorum", "12:00:02 INFO bye"], "no quorum"),
+        (["opening the database failed (80)", "server stopped."], "opening the database failed (#)"),
+        (["connecting failed", "connected"], None),
         (["12:00:01 ERROR handled", "a", "b", "c"], None),
         (["29:M 28 Dec 2026 23:27:47.439 * Ready to accept connections"], None),
         (['{"level":"info","msg":"retry failed"}'], None),
