@@ -46,7 +46,7 @@ def _only_servers(requires: dict[str, str]) -> bool:
 
 
 def test_files_exist() -> None:
-    options = ("schedule", "compose", "system", "checker")
+    options = ("schedule", "compose", "system", "checker", "experiment")
     values = {cell[option].partition(":")[0] for cell in CELLS.values() for option in options if option in cell}
     assert [value for value in values if "." in value and not (MATRIX.parent / value).is_file()] == []
 
