@@ -18,6 +18,7 @@ from raftstorm.results.analysis.cause.formatting import operation_claim
 from raftstorm.results.analysis.cause.hypotheses import VERBS
 from raftstorm.results.analysis.cause.log_messages import warning_about
 from raftstorm.results.analysis.cause.missed_writes import find_miss
+from raftstorm.results.analysis.cause.related_faults import members_differ
 from raftstorm.results.analysis.failure_signature import failure_groups, signatures
 from raftstorm.results.analysis.read_consistency import stale_reads
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
@@ -38,7 +39,9 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
     head = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
     rest = {name: value for name, value in verdict.items() if name not in head}
     if found:
-        anomalies = [_with_time_of_return(anomaly, evidence) for anomaly in verdict["anomalies"]]
+        anomalies = verdict["anomalies"]
+        if not members_differ(decode_verdict(verdict).anomalies):  # otherwise one may keep what another has lost
+            anomalies = [_with_time_of_return(anomaly, evidence) for anomaly in anomalies]
         rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
     elif verdict.get("verdict") == Verdict.UNKNOWN and "checkers" in rest:
         rest["checkers"] = [_with_logged_error(result, evidence) for result in rest["checkers"]]

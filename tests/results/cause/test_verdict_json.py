@@ -57,6 +57,12 @@ def test_the_return_of_a_lost_value_is_recorded(kind, details):
     assert explain(evidence, anomaly(kind, evidence.operations[:2]))["anomalies"][0]["details"] == details
 
 
+def test_a_value_that_one_diverged_member_still_has_is_not_said_to_have_returned():
+    evidence = run(WRITE, STALE, op(3000, "read", 7, "n3"))
+    verdict = explain(evidence, anomaly("lost-write", evidence.operations[:2]), anomaly("members-differ"))
+    assert verdict["anomalies"][0]["details"] == {}
+
+
 def test_a_quoted_line_links_to_its_log():
     assert address(Claim(text="", node="n1", log_line=12)) == "log=n1:12"
 
