@@ -11,7 +11,7 @@ covers both exits, but caused only the first. The second is a crash if the heali
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from operator import attrgetter
@@ -49,6 +49,10 @@ SILENT_FOR: Final = "silent_for_s"
 """The evidence key of a server that was killed, because it did not respond for this long after its disk's repair."""
 READ_ONLY_FOR: Final = "read_only_for_s"
 """The same for a server that responded, but accepted no write."""
+UNRESPONSIVE: Final = "unresponsive"
+"""The evidence key of a server whose process runs, but does not respond."""
+MAX_FAILED_STARTS: Final = 10
+"""A healing that the end of the run cut short has failed if a server has exited at this many starts."""
 UNHANDLED: Final = "unhandled"
 """The evidence key of a service whose main process has no handler for its stop signal."""
 MAKES_SERVERS_QUIT: Final = frozenset({Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES, Effect.CHANGES_MEMBERSHIP})
@@ -291,6 +295,9 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     """Reports the crashes among a run's exits. If a disk was full without any fault, the verdict is only unknown."""
     events = list(nemesis)
     periods = downtimes(events)
+    for period in periods:
+        starts = Counter(each.node for each in exits if period.covers(each) and not period.caused(each))
+        period.stayed_down |= period.end is None and max(starts.values(), default=0) >= MAX_FAILED_STARTS
     warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
     anomalies, unknown_reason = [], None
     for exited, log, lines_before in _split_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
