@@ -2,8 +2,9 @@
 
 version_0_1_0 comes from commit 485d4cf, and version_0_1_0_07b4c14 from a later release with the same version number.
 version_0_2_0 comes from commit eebfded9, version_0_3_0 from 4354899c, version_0_4_0 from 1d9c3aee, version_0_5_0
-from e8a81c1b, version_0_6_0 from f8db7d46, and version_0_7_0 from 3999cb1f. version_0_8_0 comes from c193f5c1, and has
-only what differs from its predecessor. Each release adds a directory (see describe.py); existing ones never change.
+from e8a81c1b, version_0_6_0 from f8db7d46, and version_0_7_0 from 3999cb1f. version_0_8_0 comes from c193f5c1 and
+version_0_9_0 from 24e8a60b; they have only what differs from their predecessors. Each release adds a directory (see
+describe.py); existing ones never change.
 """
 
 from __future__ import annotations

@@ -112,3 +112,12 @@ def test_a_stored_list_of_bugs_is_shown_whole(stored: Path) -> None:
 def test_a_reproducer_keeps_its_options_and_schedule(stored: Path) -> None:
     plan = read_plan(load_file("listed-search/reduced/1/trial-2/reproducer.toml"))
     assert (plan.experiment.call_timeout, [fault.kind for fault in plan.script.faults]) == (1.2, ["compact"] * 9)
+
+
+@releases_with("surveyed-search")
+def test_a_search_keeps_its_survey_bug_report_and_reproducer(stored: Path) -> None:
+    page = render_search_page(open_search(Path("surveyed-search")))
+    for text in ("How long writes stopped", "failure 1?", "inject reload, 2 times", "Bug report in Markdown"):
+        assert text in page
+    plan = read_plan(load_file("surveyed-search/reduced/1/trial-3/reproducer.toml"))
+    assert [fault.kind for fault in plan.script.faults] == ["pause", "reload", "reload"]

@@ -220,6 +220,16 @@ def test_a_stalled_run_stays_stalled(stored: Path, capsys: pytest.CaptureFixture
     assert (after["kind"], after["details"]["waiting"]) == ("stalled", before["details"]["waiting"])
 
 
+@releases_with("runs/probed")
+def test_a_run_whose_probes_came_before_its_final_reads_stays_valid(
+    stored: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    before = json.loads((stored / "runs" / "probed" / "verdict.json").read_text())
+    assert command("check", "probed", "--results", "runs", "--json") == 0
+    after = last_line(capsys)
+    assert (after["tested"], after["gaps"]) == (before["tested"], before["gaps"])
+
+
 def client_events(run: Path) -> list[Any]:
     events = map(json.loads, (run / "history.jsonl").read_bytes().splitlines())
     return [event for event in events if event["process"] != "nemesis"]
