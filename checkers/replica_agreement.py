@@ -2,7 +2,8 @@
 
 After healing, the harness reads each key through every node, in rounds, until the nodes agree or the time that the
 system declares has passed. Those reads are marked `final`. Only the last one through each node counts, because the
-earlier rounds show replicas that were still catching up.
+earlier rounds show replicas that were still catching up. One node may have several replicas behind it, so a right
+result is read several times, on new connections, and a wrong one is not read again once the time is up.
 """
 
 from __future__ import annotations
@@ -10,9 +11,11 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Sequence
 from dataclasses import dataclass
+from itertools import groupby
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.responses import is_write
 from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import History, Operation
@@ -22,6 +25,7 @@ from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Once faults and writes have ended, all nodes return the same value for each key."
+READS_IN_A_ROW: Final = 5
 
 
 def is_final(op: Operation) -> bool:
@@ -61,9 +65,30 @@ class ReplicaAgreement:
             if len(groups := _by_result(key_reads)) > 1:
                 text, involved = _describe(groups, _healed_ns(recording.history, key_reads[0]))
                 findings.report("diverged", text, *involved, key=key)
-        unknown = None if reads else "no final read succeeded"
+        unknown = _unconfirmed(recording.history, reads) if reads else "no final read succeeded"
         seconds = convergence_time_s(recording.history)
         return findings.result(self.name, GUARANTEE, operations=len(reads), unknown=unknown, converged_s=seconds)
+
+
+def _unconfirmed(history: History, settled: Sequence[Operation]) -> str | None:
+    """Says so if a node's last result may be luck, since it alternated with another. Runs before 0.10 allowed that."""
+    operations = by_key(history.operations)
+    for last in settled:
+        own = operations[last.key]
+        since_ns = max([_healed_ns(history, last), *(op.done_ns for op in own if is_write(op))])
+        reads = (op for op in own if since_ns < op.invoke.time and op.invoked <= last.invoked)
+        alike = (
+            op
+            for op in reads
+            if (op.f, op.invoke.value, op.node, op.outcome) == (last.f, None, last.node, last.outcome)
+        )
+        result = comparable(last.value)
+        series = [len(list(same)) for _, same in groupby(comparable(op.value) == result for op in alike)]
+        if len(series) > 2 and series[-1] < READS_IN_A_ROW:
+            return (
+                f"reads of {last.key} through {last.node} still alternated between results after all faults and writes"
+            )
+    return None
 
 
 def _by_result(reads: Sequence[Operation]) -> list[list[Operation]]:

@@ -7,16 +7,17 @@ or through a particular one; or the updates of one key. A completed request is e
 used. A service is *silent* from its first failed request until its next answer, and *overdue* once it has been silent
 for the limit without a fault.
 
-A node also answers by rejecting a request as a healthy node would: with `not-leader`, or with the error of a standby.
-A *standby* for an operation is a node that failed all such requests even before the first fault.
+What a response shows depends on its class (responses.py). A redirection is an answer only for the node that gave it.
+A rejection shows that the node and the cluster work, but not the operation: a probe, which runs alone on a new key,
+must take effect. Only the operations that users define may be rejected for good.
 
 Failed status polls start a node's silence too. A successful poll does not outweigh failed requests, because a stuck
-node may well answer polls. progress.py tracks the rule's other two cases: accepted work, and replication.
+node may well answer polls. progress.py and tolerance.py track the rule's other cases.
 """
 
 from __future__ import annotations
 
-from collections import Counter, defaultdict
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
@@ -26,17 +27,20 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.cluster.progress import NS, QuietPeriods
+from raftstorm.checkers.cluster.responses import CLIENT_BUG, TIMEOUTS, ResponseClass, classify, error_code
+from raftstorm.checkers.cluster.standbys import Standbys, error_template
+from raftstorm.checkers.cluster.tolerance import Tolerance
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, NOT_LEADER, Event, EventType
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
-from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_answer, is_read_only, operation
+from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_read_only, operation
+from raftstorm.checkers.operations.transaction_conditions import CONDITIONS
 
 NO_RECOVERY: Final = "no-recovery"
 STUCK_NODE: Final = "stuck-node"
 """The kinds of anomaly for an overdue service of the whole system, and of one node."""
-CLIENT_BUG: Final = "exception"
-TIMEOUTS: Final = ("timeout", "no-hello", "abandoned")
 BULK_READS: Final = ("drain", "catch-up")
 """These may outlast any timeout on a healthy system."""
 REJECTIONS_IN_A_ROW: Final = 5
@@ -58,6 +62,8 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """How long accepted work may pause (progress.py). It is None if the final reads are linearizable."""
     probed: bool = False
     """True if the run tried every kind of operation after its faults. Releases before 0.9 only read."""
+    built_in: tuple[str, ...] = ()
+    """The workloads whose probes must take effect. Releases before 0.10 did not wait for that."""
 
 
 class Kind(NamedTuple):
@@ -75,6 +81,7 @@ class Kind(NamedTuple):
 def kind_of(workload: str, f: str, value: Any, read: str | None) -> Kind:
     read_only = is_read_only(f, value, read)
     if f == "txn":
+        read_only = all(step[0] in ("r", *CONDITIONS) for step in value or ())
         return Kind(workload, "read-only transaction" if read_only else "writing transaction", read_only)
     return Kind(workload, "delete" if f == "write" and value is None else f, read_only)
 
@@ -127,10 +134,6 @@ class Silence:
         return Silence(time_ns, time_ns, self.first_failed_ns, self.last_served_ns)
 
 
-def error_code(error: str | None) -> str:
-    return (error or "").partition(":")[0]
-
-
 class Silences:
     """Follows the services of the `nodes` that clients use. It must `observe` every event of a run.
 
@@ -143,14 +146,22 @@ class Silences:
         self.was_overdue: dict[Service, Silence] = {}
         """The first silence of each service that reached the limit and is over, perhaps cured by the next fault."""
         self.is_sharded = False
+        self.effective_ns: dict[Kind, int] = {}
+        """When the latest request of each kind that took effect was sent."""
+        self._polled_roles: dict[str, str | None] = {}
+        self._standbys = Standbys(self._polled_roles)
+        self.tolerance = Tolerance(nodes, self._roles, self._polled_roles, terms.limit_s)
         self._nemesis: list[Event] = []
         self._first_fault_ns = inf
         self._invocations: dict[int | str, Event] = {}
         self._workload_of_key: dict[str | None, str] = {}
-        self._kinds: set[Kind] = set()
+        self.kinds: set[Kind] = set()
+        self._keys_of_load: set[str] = set()
         self._worked: dict[Service, None] = {}
         """The services that worked before the first fault, except for those of keys."""
-        self._errors_before_faults: defaultdict[Service, set[str]] = defaultdict(set)
+        self._must_take_effect: set[Kind] = set()
+        self._full_keys: dict[Service, str] = {}
+        """The keys whose updates began to fail while no fault was active, as at a quota, with the error's template."""
         self._failed_under_load: set[Service] = set()
         self._up_before_faults: set[str] = set()
         self._first_written_ns: dict[str | None, int] = {}
@@ -164,6 +175,8 @@ class Silences:
 
     def is_required(self, service: Service) -> bool:
         if service.key is not None:
+            if service.kind and self._is_full(service):
+                return False
             return service.key in self._first_written_ns and any(map(self._serves_any_key, self._wholes(service)))
         if service.node is None or service.kind is None:
             return service in self._worked
@@ -171,11 +184,16 @@ class Silences:
         peers = [node for node in self._nodes if self._roles[node] == self._roles[service.node]]
         return all(Service(node, service.kind) in self._worked for node in peers)
 
+    def _is_full(self, update: Service) -> bool:
+        """Returns whether the updates of a key fail with an error that needs no fault."""
+        silence = self._failed_requests.get(update)
+        return silence is not None and error_template(silence.error) in self._full_keys.values()
+
     def _wholes(self, of_key: Service) -> list[Service]:
         """Returns the services that do for any key what this one does for its own."""
         if of_key.kind is not None:
             return [Service(of_key.node, of_key.kind)]
-        kinds = [kind for kind in self._kinds if kind.shows_data and kind.workload == self.workload_of(of_key)]
+        kinds = [kind for kind in self.kinds if kind.shows_data and kind.workload == self.workload_of(of_key)]
         return [Service(of_key.node, kind) for kind in kinds]
 
     def _serves_any_key(self, service: Service) -> bool:
@@ -215,12 +233,17 @@ class Silences:
         if service.node is not None:
             damaged &= {service.node}
         elif service.key is None and self._terms.durable and not self.is_sharded:
-            kinds = [service.kind] if service.kind else self._kinds
+            kinds = [service.kind] if service.kind else self.kinds
             servers = [{node for node in self._nodes if Service(node, kind) in self._worked} for kind in kinds]
             roles = [{node for node in self._roles if self._roles[node] == role} for role in self._roles.values()]
             if all(2 * len(damaged & nodes) < len(nodes) for nodes in [*servers, *roles] if nodes):
                 return None  # the intact nodes are a majority everywhere
         return f"a fault may have destroyed data on {', '.join(sorted(damaged))}" if damaged else None
+
+    @property
+    def must_tolerate_loss(self) -> bool:
+        """False if a node may be unable to rejoin by itself, or if nodes hold different data."""
+        return not (self._terms.assisted or self.is_sharded or self.damaged_nodes(0, inf))
 
     def damaged_nodes(self, from_ns: int, until_ns: float) -> set[str]:
         """Returns the nodes that may have lost synced data to a fault in this period."""
@@ -242,10 +265,11 @@ class Silences:
         elif invoke := self._invocations.pop(event.process, None):
             self._observe_completion(invoke, event)
 
-    def observe_poll(self, node: str, time_ns: int, is_up: bool) -> None:
+    def observe_poll(self, node: str, time_ns: int, role: str | None) -> None:
         if node not in self._nodes:
             return
-        service = Service(node)
+        self._polled_roles[node] = role
+        service, is_up = Service(node), role not in (None, UNAVAILABLE)
         if is_up:
             self._failed_polls.pop(service, None)
         elif not self.has_served(service, time_ns):
@@ -273,9 +297,16 @@ class Silences:
             self._workload_of_key.update(dict.fromkeys([invoke.key, *written_keys(invoke)], workload))
         return kind_of(workload, invoke.f, invoke.value, invoke.read)
 
-    def is_standby_error(self, kind: Kind, code: str) -> bool:
-        standbys = (Service(node, kind) for node in self._nodes if Service(node, kind) not in self._worked)
-        return code == NOT_LEADER or any(code in self._errors_before_faults[standby] for standby in standbys)
+    def classify(self, kind: Kind, response: Event) -> ResponseClass:
+        """Refines a response's class by what the run has shown about its node and its kind of operation."""
+        found = classify(response)
+        is_alone_on_new_key = response.probe and response.key not in self._keys_of_load
+        if found is ResponseClass.REJECTED and is_alone_on_new_key and kind in self._must_take_effect:
+            return ResponseClass.FAILED
+        is_error_after_faults = found is ResponseClass.FAILED and response.time >= self._first_fault_ns
+        if is_error_after_faults and self._standbys.is_redirection(kind, response):
+            return ResponseClass.REDIRECTED
+        return found
 
     def _observe_nemesis(self, event: Event) -> None:
         self._nemesis.append(event)
@@ -283,35 +314,57 @@ class Silences:
             self._first_fault_ns = min(self._first_fault_ns, event.time)
         if self.quiet.is_disturbance(event):
             self.restart(event.time)
+            self.tolerance.observe_fault(event, self.quiet.since_ns)
             self.quiet.observe(event)
 
     def _observe_completion(self, invoke: Event, event: Event) -> None:
         code, kind = error_code(event.error), self.kind(invoke)
         if code == CLIENT_BUG or (event.f in BULK_READS and code in TIMEOUTS):
             return
-        self._kinds.add(kind)
+        self.kinds.add(kind)
+        if not (event.probe or kind.shows_data) and event.key is not None:
+            self._keys_of_load.add(event.key)
         # A request to another service, such as a pipeline's sink, says nothing about the client's own node.
         target = event.served_by or event.node
         node = target if target in self._nodes else None
         shown_keys = (event.key,) if event.f in REMOVALS else tuple(read_keys(invoke))
         services = _used_services(node, kind, event.key, shown_keys)
-        if not is_answer(event):
-            self._observe_error(services, kind, invoke, event)
+        self._standbys.observe(kind, event, is_before_faults=event.time < self._first_fault_ns)
+        if not kind.read_only:
+            self.tolerance.observe_write(invoke, event)
+        found = self.classify(kind, event)
+        if found in (ResponseClass.FAILED, ResponseClass.REDIRECTED):
+            self._observe_error(services, kind, invoke, event, is_standby=found is ResponseClass.REDIRECTED)
             return
-        if event.type is EventType.OK and not kind.read_only:
-            for key in written_keys(event):
-                self._first_written_ns.setdefault(key, invoke.time)
+        if found is ResponseClass.TOOK_EFFECT:
+            self._record_effect(kind, invoke, event)
+        elif kind in self._must_take_effect and event.time >= self._first_fault_ns:
+            services = [each for each in services if each.kind is None or each.key is not None]
         self._record_answer(services, invoke, event)
         if node not in (None, event.node):  # a redirection is an answer too, but leaves failed polls in force
             self._end_silences([each._replace(node=event.node) for each in services if each.node], invoke.time)
 
-    def _observe_error(self, services: Sequence[Service], kind: Kind, invoke: Event, event: Event) -> None:
-        code, is_before_faults = error_code(event.error), event.time < self._first_fault_ns
-        if is_before_faults and event.node is not None:
-            self._errors_before_faults[Service(event.node, kind)].add(code)
-            if not invoke.probe:
-                self._failed_under_load.add(Service(event.node, kind))
-        is_standby = code == NOT_LEADER if is_before_faults else self.is_standby_error(kind, code)
+    def _record_effect(self, kind: Kind, invoke: Event, event: Event) -> None:
+        self.effective_ns[kind] = max(invoke.time, self.effective_ns.get(kind, 0))
+        if event.time < self._first_fault_ns and kind.workload in self._terms.built_in:
+            self._must_take_effect.add(kind)
+        if not kind.read_only:
+            self._full_keys.pop(Service(kind=kind, key=event.key), None)
+            for key in written_keys(event):
+                self._first_written_ns.setdefault(key, invoke.time)
+
+    def _observe_error(
+        self, services: Sequence[Service], kind: Kind, invoke: Event, event: Event, *, is_standby: bool
+    ) -> None:
+        is_before_faults, update = event.time < self._first_fault_ns, Service(kind=kind, key=event.key)
+        if is_before_faults and event.node is not None and not invoke.probe:
+            self._failed_under_load.add(Service(event.node, kind))
+        if event.type is EventType.FAIL and event.key is not None and update in services and not is_standby:
+            template, quiet_ns = error_template(event.error), self.quiet.since_ns
+            if self._full_keys.get(update) == template and not invoke.probe:
+                services = [each for each in services if each.kind is None or each == update]
+            elif quiet_ns is not None and self.has_served(update, quiet_ns):
+                self._full_keys[update] = template
         # An error of the primary, unlike that of a standby or of one of several equals, leaves no other node to try.
         is_primary = not is_standby and not self.is_required(Service(event.node, kind))
         for service in services:
@@ -325,7 +378,7 @@ class Silences:
     def _record_answer(self, services: Sequence[Service], invoke: Event, event: Event) -> None:
         if event.time < self._first_fault_ns:
             self._worked.update({service: None for service in services if service.key is None})
-        if event.type is not EventType.OK or event.actual is not msgspec.UNSET:
+        if classify(event) is not ResponseClass.TOOK_EFFECT:
             self._rejections.update(services)
             services = [each for each in services if not each.kind or self._rejections[each] >= REJECTIONS_IN_A_ROW]
         if self._failed_polls:
@@ -345,7 +398,7 @@ class Silences:
         # A request that was sent before the silence began does not extend it: others may have been served since.
         if invoke.time >= silence.since_ns:
             silence.until_ns = max(silence.until_ns, invoke.time)
-            silence.errors[event.error or "no response"] += 1
+            silence.errors[event.error or ("mismatch" if event.type is EventType.OK else "no response")] += 1
             silence.ruled_out.update(ruled_out)
 
     def _end_silences(self, services: Sequence[Service], sent_ns: int) -> None:

@@ -81,7 +81,7 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
     for step in steps:
         if step.writes is not None and step.key in writes:
             writes[step.key].append(step)
-    anomalies = [found for key, reads in by_key.items() for found in _disagreement(reads, writes[key], initial)]
+    anomalies = [found for key, reads in by_key.items() for found in disagreement(reads, writes[key], initial)]
     return Convergence(sum(map(len, by_key.values())), anomalies)
 
 
@@ -95,7 +95,7 @@ def _without_late_probes(steps: Sequence[Step], quiet: QuietPeriod) -> list[Step
     return [step for step in steps if step.key in awaited or step.operation.invoked < ends.get(step.key, inf)]
 
 
-def _disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:
+def disagreement(reads: Sequence[Step], writes: Sequence[Step], initial: bytes) -> Iterator[Anomaly]:
     """Yields at most one anomaly for a key's final reads."""
     certain = [step for step in writes if step.operation.outcome is EventType.OK]
     open_values = {step.writes for step in writes if step.operation.outcome is not EventType.OK}

@@ -25,16 +25,17 @@ from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, is_up
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
+from raftstorm.checkers.cluster.responses import NOT_CONNECTED, error_code, is_redirected, is_served, is_write
 from raftstorm.checkers.cluster.silences import Service
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
 from raftstorm.checkers.coverage.recovery_gaps import assess_recovery
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import unread_writes
-from raftstorm.checkers.events import FINAL_RESTART, NOT_LEADER, EventType
+from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.final_recovery import track_silences
-from raftstorm.checkers.invariants.outages import NS, is_served, is_write, longest_gap
+from raftstorm.checkers.invariants.outages import NS, longest_gap
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
 from raftstorm.checkers.replica_agreement import convergence_time_s
 from raftstorm.checkers.verdict import Gap
@@ -46,8 +47,6 @@ FATAL_OUTAGE_S: Final = 10.0
 FATAL_OUTAGE_SHARE: Final = 2 / 3
 """An unintended outage that reaches both of these makes the verdict unknown."""
 FINAL_READS: Final = "final reads"
-NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
-"""The errors of requests that never left the client."""
 
 
 def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
@@ -67,6 +66,8 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     if omitted := run.omitted_workloads:
         text = f"Swarm testing left out {', '.join(omitted)} for this seed. Add --no-swarm to run every workload."
         yield Gap("omitted-workloads", text, count=len(omitted))
+    for reason, kinds in run.omitted_faults.items():
+        yield Gap("omitted-faults", f"The run had no {' or '.join(kinds)} faults, because {reason}.")
     yield from _failovers(recording, run)
     yield from assess_changes(recording.history.nemesis)
     yield from _outage(recording.history, run, is_overdue)
@@ -102,7 +103,7 @@ def _describe_final_reads(history: History, run: RunOutline) -> str:
     begin_ns = math.inf if run.final_reads_ns is None else run.final_reads_ns
     by_node: dict[str, list[Operation]] = defaultdict(list)
     for op in history.operations:
-        if op.invoke.time >= begin_ns and _error_code(op) != NOT_LEADER:
+        if op.invoke.time >= begin_ns and not is_redirected(op):
             by_node[op.node or "a node"].append(op)
     parts = []
     for node, reads in sorted(by_node.items()):
@@ -183,12 +184,14 @@ def _nodes_reached(recording: Recording, run: RunOutline, silent: Collection[str
 
 def _has_answered(requests: Sequence[Operation], *, is_running: bool) -> bool:
     """Returns True if the node itself rejected one of these unsuccessful requests."""
-    if any(_error_code(op) == NOT_LEADER for op in requests):
+    if any(is_redirected(op) for op in requests):
         return True
     # A published port accepts connections even if nothing listens behind it, so only a definite error is an answer.
     # Every unsuccessful read is recorded as FAIL, so only writes show whether an error was definite.
     writes = [op for op in requests if is_write(op)]
-    definite_errors = {_error_code(op) for op in writes or requests if op.outcome is EventType.FAIL}
+    definite_errors = {
+        error_code(op.completion.error) for op in writes or requests if op.completion and op.outcome is EventType.FAIL
+    }
     return is_running and any(code not in NOT_CONNECTED for code in definite_errors)
 
 
@@ -213,7 +216,7 @@ def _refusing_nodes(
     occasion = "the final restart" if restarted else "healing"
     for node, operations in served.items():
         final = [op for op in operations if op.invoke.time >= run.final_reads_ns]
-        if not final or node in silent or any(is_served(op) or _error_code(op) == NOT_LEADER for op in final):
+        if not final or node in silent or any(is_served(op) or is_redirected(op) for op in final):
             continue
         noun = "request" if any(map(is_write, final)) else "read"
         requests = f"its only {noun}" if len(final) == 1 else f"all {len(final):,} {noun}s"
@@ -221,12 +224,6 @@ def _refusing_nodes(
         advice = "" if is_available else " It was still unavailable at the end: see its log."
         text = f"{node} failed {requests} after {occasion} ({_commonest_error(final)}).{advice}"
         yield Gap("unrecovered-node", text, harmless=is_available, count=1)
-
-
-def _error_code(op: Operation) -> str:
-    if op.completion and op.completion.error:
-        return op.completion.error.partition(":")[0]
-    return "no response"
 
 
 def _commonest_error(operations: Iterable[Operation]) -> str:
@@ -311,13 +308,15 @@ def _listed(groups: Sequence[str]) -> str:
 def _outage(history: History, run: RunOutline, is_overdue: bool) -> Iterator[CoverageNote]:
     """Reports a long time without a successful write. If it was unintended and took most of the run, it is fatal."""
     begin, end = run.main
-    outage = longest_gap([op for op in history.operations if begin <= op.invoke.time <= end and is_write(op)])
+    writes = [op for op in history.operations if begin <= op.invoke.time <= end and is_write(op)]
+    outage = longest_gap(writes, of_writes=True)
     length_s, main_s = (min(outage.end, end) - outage.begin) / NS, (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):
         return
     text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {outage.begin / NS:.1f} s"
     follows_fault = any(event.fault is not None and event.time < outage.end for event in history.nemesis)
-    if run.simulated or is_overdue or length_s < max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s):
+    unanswered_s = min(length_s, longest_gap(writes).length / NS)  # a full set may reject all additions by design
+    if run.simulated or is_overdue or unanswered_s < max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s):
         yield Gap("outage", f"{text}.")
     elif run.was_overloaded(*outage):
         yield Gap("outage", f"{text}, so the run tested little. Repeat it on an idle machine.", harmless=False)

@@ -16,6 +16,7 @@ from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import HEAL, evidence_with, injected_faults
+from raftstorm.checkers.cluster.responses import is_write
 from raftstorm.checkers.cluster.version_changes import NOT_LAUNCHED, not_launched
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import CHILD
@@ -135,13 +136,13 @@ def _explain_ineffective(rows: Sequence[Mapping[str, Any]], history: History) ->
 
 def _why_not_started(history: History) -> str:
     """Explains why a kind of fault never started. A schedule may have waited for writes during a long outage."""
-    from raftstorm.checkers.invariants.outages import is_write, longest_gap  # numpy is slow to import
+    from raftstorm.checkers.invariants.outages import longest_gap  # numpy is slow to import
 
     faults = injected_faults(history.nemesis)
     if not faults:
         return "the run was too short"
     end_ns = next((event.time for event in history.nemesis if event.f == HEAL), history.events[-1].time)
-    gap = longest_gap([op for op in history.operations if op.invoke.time <= end_ns and is_write(op)])
+    gap = longest_gap([op for op in history.operations if op.invoke.time <= end_ns and is_write(op)], of_writes=True)
     outage_ns = min(gap.end, end_ns) - max(gap.begin, faults[0].from_ns)
     if outage_ns > end_ns / 3:
         return f"after earlier faults, no write succeeded for {outage_ns / 1e9:.1f} s of {end_ns / 1e9:.0f} s"

@@ -11,14 +11,21 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.cluster.silences import CLIENT_BUG, TIMEOUTS, Kind, Service, Silence, Silences, error_code
+from raftstorm.checkers.cluster.responses import (
+    CLIENT_BUG,
+    TIMEOUTS,
+    ResponseClass,
+    error_code,
+    is_answer,
+    is_served,
+    is_write,
+)
+from raftstorm.checkers.cluster.silences import Kind, Service, Silence, Silences
 from raftstorm.checkers.coverage.gaps import CoverageNote
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.final_recovery import describe_outage, name_kinds, outages
-from raftstorm.checkers.invariants.outages import is_served, is_write
-from raftstorm.checkers.operations.operation import is_answer
 from raftstorm.checkers.verdict import Gap
 
 UNRECOVERED: Final = "unrecovered-node"
@@ -35,6 +42,16 @@ def assess_recovery(recording: Recording, run: RunOutline, silences: Silences) -
     yield from _unrecovered(recording, run, silences, run.final_reads_ns)
     if not silences.is_any_overdue:
         yield from _lasting_errors(recording.history, run, silences)
+    if silences.must_tolerate_loss and run.recovery is not None:
+        yield from _untolerated_loss(silences, run.recovery.limit_s)
+
+
+def _untolerated_loss(silences: Silences, limit_s: float) -> Iterator[Gap]:
+    suspicious = [loss for loss in silences.tolerance.failures if loss.stopped_s >= loss.suspicious_s]
+    if suspicious and all(min(loss.stopped_s, loss.quiet_s) < limit_s for loss in suspicious):
+        text = max(suspicious, key=lambda loss: loss.stopped_s).describe()
+        advice = f"To find out, hold that fault for over {limit_s:g} s, after as long without any."
+        yield Gap("lost-tolerance", f"A node may not have rejoined: {text}. {advice}", count=len(suspicious))
 
 
 def _never_worked(history: History, silences: Silences) -> Iterator[Gap]:
@@ -71,11 +88,18 @@ def _unrecovered(recording: Recording, run: RunOutline, silences: Silences, sinc
         elif not silences.is_any_overdue:
             advice = f"Replay it to see whether {node or 'the system'} is stuck or only slow."
             yield Gap(UNRECOVERED, f"{text}. The run ended before the recovery limit. {advice}", False, count=1)
-    if failed or silences.is_any_overdue or run.recovery is None or not run.recovery.probed:
-        return
-    if untried := name_kinds(each for each in silences.unproven(silences.quiet.since_ns or 0) if each.node is None):
+    if not failed and not silences.is_any_overdue and run.recovery is not None and run.recovery.probed:
+        yield from _worked_again(silences, silences.quiet.since_ns or 0)
+
+
+def _worked_again(silences: Silences, quiet_ns: int) -> Iterator[CoverageNote]:
+    without_effect = (Service(kind=kind) for kind in silences.kinds if silences.effective_ns.get(kind, -1) < quiet_ns)
+    if untried := name_kinds(each for each in silences.unproven(quiet_ns) if each.node is None):
         yield Gap("untried-operations", f"No {untried} succeeded after the last fault, and no probe could send one.")
-    elif silences.quiet.since_ns and not silences.was_overdue:
+    elif refused := name_kinds(each for each in without_effect if silences.has_served(each, quiet_ns)):
+        period = " after the last fault" if quiet_ns else ""
+        yield Gap("refused-operations", f"No {refused} took effect{period}: the system only refused them.")
+    elif quiet_ns and not silences.was_overdue:
         yield "Every operation worked again after the faults."
 
 
@@ -119,7 +143,7 @@ def _responses_after_recovery(
             kind = silences.kind(op.invoke)
             if is_served(op):
                 recovered.add(Service(op.node, kind))
-            is_standby = silences.is_standby_error(kind, error_code(op.completion.error))
+            is_standby = silences.classify(kind, op.completion) is ResponseClass.REDIRECTED
             if Service(op.node, kind) in recovered and op.process not in connected and not is_standby:
                 responses[kind].append(op.completion)
             connected.discard(op.process)

@@ -41,6 +41,8 @@ class PlannedStep(msgspec.Struct, omit_defaults=True):
     """Why the step was left out or given up."""
     harmless: bool = False
     """True if the verdict stands without the step."""
+    unresponsive: tuple[str, ...] = ()
+    """The servers that kept the step from finishing, because they ran but did not respond."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -58,6 +60,8 @@ class RunOutline:
     """True if the user chose the faults, and so may have intended an outage."""
     omitted_workloads: Sequence[str] = ()
     """The requested workloads that swarm testing did not choose for this seed."""
+    omitted_faults: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """The kinds of fault that could not work on the run's machines, by reason."""
     delay: SchedulingDelay | None = None
     steps: Sequence[PlannedStep] = ()
     recovery: RecoveryTerms | None = None

@@ -13,13 +13,14 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
+from raftstorm.checkers.cluster.responses import is_served, is_write
 from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.checkers.history import PENDING, History, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
-from raftstorm.checkers.invariants.outages import NS, Gap, is_write, served_row, width_s, without_follower_rejections
-from raftstorm.checkers.invariants.recovery_time import Period, Recovery, by_kind
+from raftstorm.checkers.invariants.outages import NS, WRITES, Gap, served_row, width_s, without_follower_rejections
+from raftstorm.checkers.invariants.recovery_time import Recovery, by_kind
 from raftstorm.checkers.verdict import Result
 
 INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."
@@ -45,18 +46,28 @@ class Availability:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         nemesis = recording.history.nemesis
-        operations = _measured_operations(recording.history)
+        with_probes = _measured_operations(recording.history)
+        operations = [op for op in with_probes if not op.invoke.probe]
         by_group = operations_by_group(operations, recording.statuses)
         recovery = Recovery(operations, nemesis, injected_faults(nemesis, operations, recording.exits))
         end_ns = max((op.done_ns for op in operations), default=0)
+        # If nothing was served any more, the last probes show that for all parts.
+        last_served_ns = max((op.done_ns for op in with_probes if is_served(op)), default=0)
+        unanswered = [op for op in with_probes if op.invoke.probe and op.invoke.time > last_served_ns]
+        pauses = [Gap(*pause) for pause in recovery.pauses]
+
+        def rows(parts: NamedOperations) -> list[Row]:
+            return [
+                served_row(name, [*own, *unanswered], width_s(end_ns), end_ns, pauses) for name, own in parts.items()
+            ]
 
         findings = Findings()
-        by_workload = {name: list(filter(owns, operations)) for name, owns in self.workloads.items()}
-        workload_rows = _served_rows(by_workload or {ALL: operations}, end_ns, recovery.pauses)
+        by_workload = {name: list(filter(owns, with_probes)) for name, owns in self.workloads.items()}
+        workload_rows = rows(by_workload or {ALL: with_probes})
         for row in workload_rows:
             self._check_limits(findings, row["name"], row)
-        by_access = {"reads": [op for op in operations if not is_write(op)], "writes": [*filter(is_write, operations)]}
-        group_rows = _served_rows(by_group, end_ns, recovery.pauses)
+        by_access = {"reads": [op for op in with_probes if not is_write(op)], WRITES: [*filter(is_write, with_probes)]}
+        group_rows = rows(by_group)
         for row in group_rows:
             self._check_limits(findings, f"group {row['name']}", row)
         budget.spend()
@@ -69,7 +80,7 @@ class Availability:
             self._guarantee(),
             operations=len(operations),
             workloads=workload_rows,
-            nodes=_served_rows(_by_node(operations), end_ns, recovery.pauses),
+            nodes=rows(_by_node(operations)),
             width_s=width_s(end_ns),
             normal_per_s=recovery.normal,
             recovery=recovery_rows,
@@ -78,7 +89,7 @@ class Availability:
             failovers=failovers,
             failover_ms=summarize_failovers(failovers),
             groups=group_rows,
-            accesses=_served_rows(by_access, end_ns, recovery.pauses),
+            accesses=rows(by_access),
         )
 
     def _check_recoveries(self, findings: Findings, rows: Sequence[Mapping[str, Any]], recovery: Recovery) -> list[str]:
@@ -118,17 +129,9 @@ class Availability:
 
 
 def _measured_operations(history: History) -> Sequence[Operation]:
-    """Leaves out the probes, and the operations from the final restart on, where the harness stops all nodes."""
+    """Leaves out the operations from the final restart on, where the harness stops all nodes."""
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), PENDING)
-    return [
-        op for op in without_follower_rejections(history.operations) if op.invoked < restart and not op.invoke.probe
-    ]
-
-
-def _served_rows(parts: NamedOperations, end_ns: int, load_pauses: Sequence[Period]) -> list[Row]:
-    """Returns each part's longest outage and its share of operations served, in time buckets of `width_s`."""
-    pauses = [Gap(*pause) for pause in load_pauses]
-    return [served_row(name, part, width_s(end_ns), end_ns, pauses) for name, part in parts.items()]
+    return [op for op in without_follower_rejections(history.operations) if op.invoked < restart]
 
 
 def _slowest_recoveries(cluster: Recovery, by_group: NamedOperations, nemesis: Sequence[Event]) -> list[Row]:

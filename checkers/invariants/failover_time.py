@@ -24,12 +24,13 @@ from raftstorm.checkers.cluster.leadership import MAX_POLL_AGE_NS, ReplicationGr
 from raftstorm.checkers.cluster.node_timelines import NodeState, timelines_from_statuses
 from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group, was_in_demand
+from raftstorm.checkers.cluster.responses import is_write, served_writes
+from raftstorm.checkers.cluster.tolerance import STOPPING
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS
 from raftstorm.checkers.invariants.recovery_time import Period, any_overlaps
 
-STOPPING: Final = frozenset({Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS})
 OPAQUE: Final = frozenset({Effect.CHANGES_MEMBERSHIP, Effect.RESTARTS_PROCESS})
 """While a fault with one of these effects is active, the history does not show which nodes can vote."""
 DEFERRED: Final = ("after_effects", "torn")
@@ -116,7 +117,7 @@ class _Group:
         self._all_tiers = [self._replicas, *supporting_tiers]
         self._last_poll_ns: int = polls[-1]["time"] if polls else 0
         self._writes = writes
-        self._served_writes = sorted(filter(is_served, writes), key=attrgetter("done_ns"))
+        self._served_writes = served_writes(writes)
         self._last_write_ns = max((write.invoke.time for write in writes), default=0)
 
     def measure_failover(self, outage: _Outage, load_pauses: Sequence[Period]) -> dict[str, Any] | None:

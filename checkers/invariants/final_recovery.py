@@ -6,7 +6,8 @@ Requests show a service, such as one node's writes, to be *silent* (cluster/sile
 1. The user's limit, --max-recovery, applies from the healing to the final restart. No group may stay leaderless, or
    keep several leaders, for that long.
 2. Unless step 1 found a leaderless group, the system's own limit applies. No group may stay leaderless at the end, and
-   no service may be silent without a fault, for that long.
+   no service may be silent without a fault, for that long. Nor may a loss of one node that was tolerated before stop
+   writes (cluster/tolerance.py), or a server hang so that the healing fails.
 
 A run tries for the whole limit (harness/run/driver/recovery_wait.py). If it ended sooner, or the failure has an excuse,
 this checker finds nothing, and coverage/recovery_gaps.py reports the missing evidence.
@@ -22,20 +23,19 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.cluster.fault_intervals import HEAL
+from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER, is_up
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group
+from raftstorm.checkers.cluster.responses import TIMEOUTS, error_code, is_served, is_write
 from raftstorm.checkers.cluster.silences import (
     CLUSTER,
     NO_RECOVERY,
     STUCK_NODE,
-    TIMEOUTS,
     RecoveryTerms,
     Service,
     Silence,
     Silences,
-    error_code,
 )
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.coverage.gaps import list_names
@@ -43,7 +43,7 @@ from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 Polls = Sequence[Mapping[str, Any]]
@@ -68,15 +68,13 @@ def check_final_recovery(
     """
     nemesis = recording.history.nemesis
     healed = next((event for event in nemesis if event.f == HEAL and event.type is EventType.OK), None)
-    if healed is None:
-        return None
-    anomalies: list[Anomaly] = []
-    if max_recovery_s is not None:
+    anomalies = [] if crashed else list(_find_hung_nodes(recording, run))
+    if healed is not None and max_recovery_s is not None:
         end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
         anomalies += _find_leaderless_groups(recording, max_recovery_s, start=healed, end_ns=end_ns, unpolled_s=0)
         anomalies += _find_several_leaders(recording, max_recovery_s, start=healed, end_ns=end_ns)
     is_cluster_reported = any(anomaly.kind == NO_RECOVERY for anomaly in anomalies)
-    if run.recovery is not None and not is_cluster_reported:
+    if healed is not None and run.recovery is not None and not is_cluster_reported:
         anomalies += _check_system_limit(recording, run, healed, crashed)
     if not anomalies:
         return None
@@ -124,7 +122,49 @@ def _check_system_limit(
         found = [outage for outage in outages(relevant, silent) if not is_excused(outage.service, outage.silence)]
         return [_outage_anomaly(outage, recording, limit_s) for outage in found]
 
-    return report(at_end, silences.current()) or report(earlier, earlier)
+    return (
+        report(at_end, silences.current())
+        or report(earlier, earlier)
+        or ([] if crashed else _lost_tolerance(silences, limit_s))
+    )
+
+
+def _lost_tolerance(silences: Silences, limit_s: float) -> list[Anomaly]:
+    return [
+        Anomaly(
+            kind=NO_RECOVERY,
+            text=f"{loss.describe()}. No fault had been active for {loss.quiet_s:.0f} s before; "
+            f"the limit is {limit_s:g} s",
+            details={"time": loss.since_ns, "until": loss.until_ns, "first_failed": loss.since_ns, "error": loss.error},
+        )
+        for loss in silences.tolerance.failures
+        if min(loss.stopped_s, loss.quiet_s) >= limit_s and silences.must_tolerate_loss
+    ][:1]
+
+
+def _find_hung_nodes(recording: Recording, run: RunOutline) -> Iterator[Anomaly]:
+    """Yields the servers that ran but did not respond, so that the healing or the final restart could not finish."""
+    hung = sorted({node for step in run.steps for node in step.unresponsive})
+    if not hung or run.recovery is None:
+        return
+    nemesis, silences = recording.history.nemesis, track_silences(recording, run)
+    faults = injected_faults(nemesis)
+    if any(not fault.lifted and (fault.names("cut") or {*hung}.isdisjoint(fault.names("targets"))) for fault in faults):
+        return  # a fault that the harness failed to heal may be the reason
+    began_ns = max(each.time for each in nemesis if each.f in (HEAL, FINAL_RESTART) and each.type is EventType.INVOKE)
+    for node in hung:
+        polls = [poll for poll in recording.statuses if poll["node"] == node]
+        answered_ns = [poll["time"] for poll in polls if poll.get("role")]
+        if not answered_ns or silences.excuse(Service(node)):
+            continue
+        since_ns, until_ns = max(began_ns, answered_ns[-1]), polls[-1]["time"]
+        if until_ns - since_ns >= run.recovery.limit_s * NS:
+            text = (
+                f"{node} answered nothing in the {(until_ns - since_ns) / NS:.0f} s after {since_ns / NS:.1f} s, "
+                f"although its process was running at the end; the limit is {run.recovery.limit_s:g} s"
+            )
+            details = {"node": node, "time": since_ns, "until": until_ns, "last_served": answered_ns[-1]}
+            yield Anomaly(kind=STUCK_NODE, text=text, details=details)
 
 
 def _is_conclusive(silence: Silence, run: RunOutline) -> bool:
@@ -243,7 +283,7 @@ def track_silences(recording: Recording, run: RunOutline) -> Silences:
     sources: list[Sequence[Event | Mapping[str, Any]]] = [recording.history.events, recording.statuses]
     for record in merge(*sources, key=_time_of):
         if not isinstance(record, Event):
-            silences.observe_poll(record["node"], record["time"], is_up(record))
+            silences.observe_poll(record["node"], record["time"], record.get("role"))
             continue
         if assisted_ns is not None and record.time >= assisted_ns:
             silences.restart(record.time)

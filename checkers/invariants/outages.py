@@ -1,8 +1,8 @@
 """Measures the share of operations that were served, and the longest outage.
 
-An operation is *served* if it succeeded or was rejected by its object's state, as in "the lock is held". An outage is a
-period in which some client is waiting and none is served. It ends with the next served operation, or when the last
-client gives up and none tries again soon.
+An operation is *served* if it took effect or was rejected on its merits (cluster/responses.py). An outage is a time in
+which some client is waiting and none is served. It ends with the next served operation, or when the last client gives
+up, if the system serves again as soon as another one tries.
 
 A follower that rejects a request as "not the leader" works as designed, provided that there is a leader. Only the
 rejections during an outage count.
@@ -19,13 +19,13 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
-from raftstorm.checkers.events import NOT_LEADER, EventType
+from raftstorm.checkers.cluster.responses import is_redirected, is_served, is_write, served_writes
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.operations.operation import is_answer, is_read_only
 
 Times = NDArray[np.int64]
 WIDTHS_S: Final = (1, 2, 5, 10, 30, 60, 300, 600, 3600)
 MAX_BUCKETS: Final = 120
+WRITES: Final = "writes"
 NS: Final = 1_000_000_000
 IDLE_NS: Final = NS
 IDLE_FACTOR: Final = 5
@@ -44,18 +44,9 @@ class Gap(NamedTuple):
         return self.end - self.begin
 
 
-def is_served(op: Operation) -> bool:
-    return op.outcome is EventType.OK or (op.completion is not None and is_answer(op.completion))
-
-
-def _failure_code(op: Operation) -> str | None:
-    error = op.completion.error if op.completion is not None and op.outcome is EventType.FAIL else None
-    return error and error.split(":")[0]
-
-
 def without_follower_rejections(operations: Sequence[Operation]) -> Sequence[Operation]:
     """Leaves out the "not the leader" rejections that were made while another node served such requests."""
-    if not any(_failure_code(op) == NOT_LEADER for op in operations):
+    if not any(map(is_redirected, operations)):
         return operations
     kinds = defaultdict(list)  # replicas may serve reads while no node accepts writes
     for op in operations:
@@ -76,14 +67,9 @@ def _follower_rejections(operations: Sequence[Operation]) -> Iterator[Operation]
         around = served[max(position - 1, 0) : position + 1]
         leaders = {op.node for op in around}
         brief = len(around) == 2 and around[1].done_ns - around[0].done_ns < BRIEF_NS
-        rejected = [op for op in failed if _failure_code(op) == NOT_LEADER]
+        rejected = list(filter(is_redirected, failed))
         if not any(op.node in leaders for op in (rejected if brief else failed)):
             yield from rejected
-
-
-def is_write(op: Operation) -> bool:
-    """Returns True if the operation may change state and therefore goes through the log."""
-    return not is_read_only(op.f, op.invoke.value, op.invoke.read)
 
 
 def width_s(end_ns: int) -> int:
@@ -94,13 +80,16 @@ def width_s(end_ns: int) -> int:
 def served_row(
     name: str, operations: Sequence[Operation], width: int, end_ns: int, pauses: Sequence[Gap] = ()
 ) -> dict[str, Any]:
-    """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap."""
+    """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap.
+
+    Probes are no part of the load, and only show how long an outage of the load went on."""
+    gap = longest_gap(list(_without_needless_probes(operations)), pauses, of_writes=name == WRITES)
+    operations = [op for op in operations if not op.invoke.probe]
     done = np.array([op.done_ns for op in operations], dtype=np.int64)
     served = np.array([is_served(op) for op in operations], dtype=bool)
     buckets = end_ns // (width * NS) + 1
     ended = np.bincount(done // (width * NS), minlength=buckets)
     good = np.bincount(done[served] // (width * NS), minlength=buckets)
-    gap = longest_gap(operations, pauses)
     return {
         "name": name,
         "operations": len(operations),
@@ -114,6 +103,14 @@ def served_row(
     }
 
 
+def _without_needless_probes(operations: Sequence[Operation]) -> Iterator[Operation]:
+    is_failing = False
+    for op in sorted(operations, key=attrgetter("done_ns")):
+        if is_failing or not op.invoke.probe:
+            is_failing = not is_served(op)
+            yield op
+
+
 def idle_periods(operations: Sequence[Operation]) -> list[Gap]:
     """Returns when no request was in flight for much longer than the rate explains, as while the cluster heals."""
     called = np.sort(np.array([op.invoke.time for op in operations], dtype=np.int64))
@@ -124,14 +121,18 @@ def idle_periods(operations: Sequence[Operation]) -> list[Gap]:
     return [Gap(int(done[k]), int(called[k + 1])) for k in idle]
 
 
-def longest_gap(operations: Sequence[Operation], pauses: Sequence[Gap] = ()) -> Gap:
-    """Returns the longest outage. It is shortened by the `pauses` of the load, in which nobody could be served."""
+def longest_gap(operations: Sequence[Operation], pauses: Sequence[Gap] = (), *, of_writes: bool = False) -> Gap:
+    """Returns the longest outage. It is shortened by the `pauses` of the load, in which nobody could be served.
+
+    A rejection does not end an outage `of_writes`."""
     if not operations:
         return Gap(0, 0)
     called = np.sort(np.array([op.invoke.time for op in operations], dtype=np.int64))
     done = np.sort(np.array([op.done_ns for op in operations], dtype=np.int64))
-    served = np.sort(np.array([op.done_ns for op in operations if is_served(op)], dtype=np.int64))
-    breaks = np.sort(np.append(served, np.array([idle.begin for idle in idle_periods(operations)], dtype=np.int64)))
+    responses = served_writes(operations) if of_writes else filter(is_served, operations)
+    served = np.sort(np.array([op.done_ns for op in responses], dtype=np.int64))
+    idle = [gap.begin for gap in idle_periods(operations) if np.any((gap.end <= served) & (served < gap.end + IDLE_NS))]
+    breaks = np.sort(np.append(served, np.array(idle, dtype=np.int64)))
     begins = np.concatenate([called[:1], breaks])
     ends = np.concatenate([breaks, done[-1:]])
     waiting = np.searchsorted(called, begins, "right") > np.searchsorted(done, begins, "right")

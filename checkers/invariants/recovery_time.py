@@ -19,9 +19,10 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, NEVER_NS, FaultInterval, injected_faults
+from raftstorm.checkers.cluster.responses import is_served, is_write, served_writes
 from raftstorm.checkers.events import LOAD, Event, EventType
 from raftstorm.checkers.history import Operation
-from raftstorm.checkers.invariants.outages import NS, Times, idle_periods, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS, Times, idle_periods
 
 NORMAL_SHARE: Final = 0.5
 TIMES: Final = ("first_ok_ms", "first_write_ms", "normal_ms")
@@ -83,7 +84,8 @@ class Recovery:
             indexes=np.array([op.returned for op in served], dtype=np.int64),
             times=np.array([op.done_ns for op in served], dtype=np.int64),
         )
-        self._write_responses = self._responses.where([is_write(op) for op in served])
+        writes = {op.invoked for op in served_writes(served)}
+        self._write_responses = self._responses.where([op.invoked in writes for op in served])
         self.normal = self._baseline_rate(operations, nemesis)
         """The median operations served per fault-free second, or None if there is no such second."""
         times = self._responses.times

@@ -59,7 +59,7 @@ def is_declared_read(f: str, read_mode: str | None) -> bool:
 REJECTIONS: Final = frozenset(
     {"mismatch", "held", "not-held", "insufficient", "stale-token", "condition-failed", "wrong-type", "out-of-range"}
 )
-"""The errors with which a working system rejects a request. These count as served."""
+"""The errors with which a working system rejects a request."""
 
 
 _EMPTY: Final = re.compile(
@@ -76,13 +76,6 @@ def says_empty(response: Any) -> bool:
 def is_read_only(f: str, value: Any, read: str | None = None) -> bool:
     """Returns whether an operation only reads, so that it has no effect even if its response is lost."""
     return f in OBSERVING or is_declared_read(f, read) or (f == "txn" and all(step[0] == "r" for step in value or ()))
-
-
-def is_answer(completion: Event) -> bool:
-    """Returns whether a request was served: it succeeded, or the state of its object made the system reject it."""
-    if completion.type is not EventType.FAIL:
-        return completion.type is EventType.OK
-    return completion.refused or (completion.error or "").partition(":")[0] in REJECTIONS
 
 
 class Operation(msgspec.Struct, frozen=True, gc=False):

@@ -140,6 +140,10 @@ def installed(kind: str) -> set[str]:
     return {point.name for point in _entry_points(kind)}
 
 
+def built_in(kind: str) -> set[str]:
+    return {point.name for point in _entry_points(kind) if point.module.startswith("raftstorm.")}
+
+
 def is_available(system: str) -> bool:
     """Returns whether a system or plug-in can be loaded without importing a file or module that the user has not named
     in this process."""

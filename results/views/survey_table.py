@@ -50,6 +50,7 @@ class CellResult(msgspec.Struct):
     run_passed: bool = False
     failures: list[FailureReference] = []
     is_expected: bool = False
+    after_fault_s: float = 0.0
 
     @property
     def shown(self) -> Shown:
@@ -66,7 +67,8 @@ class CellResult(msgspec.Struct):
         if self.writes_stopped_s < NOTICEABLE_S:
             return Shown(f"no gap{mark}", "served" if self.run_passed else "")
         if self.for_whole_fault:
-            return Shown(f"whole fault{mark}", "stopped")
+            after = f" + {self.after_fault_s:.1f} s" if self.after_fault_s >= NOTICEABLE_S else ""
+            return Shown(f"whole fault{after}{mark}", "stopped")
         return Shown(f"{self.writes_stopped_s:.1f} s{mark}", "served" if self.run_passed else "")
 
 

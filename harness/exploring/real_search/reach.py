@@ -20,11 +20,13 @@ import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
+from raftstorm.checkers.cluster.responses import Stalls, is_write, served_writes
+from raftstorm.checkers.cluster.tolerance import LEADER_VARIANTS
 from raftstorm.checkers.coverage.fault_coverage import Impossible, impossible_faults
 from raftstorm.checkers.crash_points import crash_point_of
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import OUTAGES
-from raftstorm.checkers.invariants.outages import NS, Gap, is_served, is_write
+from raftstorm.checkers.invariants.outages import NS, Gap
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of
 from raftstorm.harness.exploring.real_search.log_events import POINT, point_event
@@ -38,7 +40,6 @@ from raftstorm.harness.exploring.real_search.situations import (
 )
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.node.trigger_steps import CHAIN_EVENTS
-from raftstorm.harness.run.driver.conditions import stall_limit_ns
 from raftstorm.harness.run.driver.status_monitor import INTERVAL_S
 from raftstorm.harness.schedules import Script
 from raftstorm.results.model.fault_intervals import Fault
@@ -47,8 +48,6 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Failover, convert
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings
 
-LEADER_OUTAGES: Final = ("leader", "isolate-leader")
-"""The variants that take only the leader away, and so show how long a failover takes."""
 MOSTLY_STALLED: Final = 0.8
 
 
@@ -75,6 +74,8 @@ class WriteOutage(NamedTuple):
 
     seconds: float
     is_for_whole_fault: bool
+    after_fault_s: float = 0.0
+    """How much of it came after the healing began."""
 
 
 class Played(msgspec.Struct, frozen=True, array_like=True):
@@ -159,12 +160,12 @@ class _Throughput:
         self.main = main
         self._load_pauses = [Gap(*pause) for pause in load_pauses(run.nemesis)]
         self._operations = [op for op in run.operations if is_within(op.done_ns, [main])]
-        served_writes = [op for op in self._operations if is_served(op) and is_write(op)]  # including rejected writes
-        self.writes = [op for op in served_writes if op.outcome is EventType.OK]
-        # A delete may succeed while nothing can be stored, above all if its key does not exist.
-        without_deletes = (op for op in self._operations if (op.f, op.invoke.value) != ("write", None))
-        self._attempts = sorted(filter(is_write, without_deletes), key=lambda op: op.done_ns)
-        self._stalls = _stalls([main.begin, *sorted(op.done_ns for op in served_writes), main.end])
+        self._served = served_writes(self._operations)
+        self.writes = [op for op in self._served if op.outcome is EventType.OK]
+        stalls = Stalls(main.begin)
+        for time_ns in (*(op.done_ns for op in self._served), main.end):
+            stalls.served(time_ns)
+        self._stalls = [Gap(*period) for period in stalls.periods]
 
     def stalled_ns(self) -> int:
         """Returns the total length of the stalls, without the time in which no client sent anything."""
@@ -186,29 +187,28 @@ class _Throughput:
         active = Gap(*last_fault.surely_ns(self.main.end))
         waits = []
         served_ns, waiting_since_ns = episode.begin, self.main.end
-        for op in self._attempts:
+        served = {op.invoked for op in self._served}
+        for op in sorted(filter(is_write, self._operations), key=lambda op: op.done_ns):
             if is_within(op.done_ns, [episode]):
                 waiting_since_ns = min(waiting_since_ns, max(op.invoke.time, served_ns))
-                if is_served(op):
+                if op.invoked in served:
                     waits.append(Gap(waiting_since_ns, op.done_ns))
                     served_ns, waiting_since_ns = op.done_ns, self.main.end
         if served_ns <= active.end:
             return None
         longest = max(waits, key=lambda wait: wait.length)
-        meanwhile = [op for op in self._attempts if is_within(op.invoke.time, [active]) and op.done_ns < active.end]
-        is_for_whole_fault = longest.begin < active.end <= longest.end and not any(map(is_served, meanwhile))
-        return WriteOutage(_seconds(longest.length), is_for_whole_fault)
+        meanwhile = [op for op in self._served if is_within(op.invoke.time, [active]) and op.done_ns < active.end]
+        is_for_whole_fault = longest.begin < active.end <= longest.end and not meanwhile
+        return WriteOutage(
+            _seconds(longest.length),
+            is_for_whole_fault,
+            _seconds(longest.end - active.end) if is_for_whole_fault else 0.0,
+        )
 
     def election_period(self, polled_ns: int) -> Gap:
         """Returns the stall that an election ended, or else the interval before the poll that saw the new leader."""
         since_last_poll = Gap(polled_ns - round(INTERVAL_S * NS), polled_ns)
         return next((stall for stall in self._stalls if _overlap_ns(stall, since_last_poll)), since_last_poll)
-
-
-def _stalls(write_times_ns: Sequence[int]) -> list[Gap]:
-    gaps = [Gap(begin, end) for begin, end in pairwise(write_times_ns)]
-    limit_ns = stall_limit_ns([gap.length for gap in gaps])
-    return [gap for gap in gaps if gap.length > limit_ns]
 
 
 def _overlap_ns(one: Gap, other: Gap) -> int:
@@ -360,7 +360,7 @@ def _is_replica(timeline: NodeTimeline) -> bool:
 
 def _leader_outages_s(faults: Iterable[Fault], main: Gap) -> tuple[float, ...]:
     """Returns how long those faults lasted that took only the leader away. A system without a leader has none."""
-    outages = (fault for fault in faults if fault.variant in LEADER_OUTAGES and fault.effects & OUTAGES)
+    outages = (fault for fault in faults if fault.variant in LEADER_VARIANTS and fault.effects & OUTAGES)
     return tuple(_seconds(Gap(*fault.surely_ns(main.end)).length) for fault in outages)
 
 

@@ -116,6 +116,8 @@ class RunContext:
     """The pairs of roles in which the first has been seen to call the second."""
     impossible: frozenset[Impossible] = frozenset()
     focus: Role | None = None
+    fixed_leaders: frozenset[str] = frozenset()
+    """The places (`place`) in which the survey has seen no failover."""
 
     @cached_property
     def roles(self) -> dict[str, Role]:
@@ -142,6 +144,11 @@ class RunContext:
     def nodes(self) -> Sequence[str]:
         """The role's nodes. Roles with clients that share a leader count as one."""
         return self.replicas if self.role.has(Has.CLIENTS | Has.LEADER) else self.role.nodes
+
+    @property
+    def place(self) -> str:
+        """The name of the role's row in the survey."""
+        return " and ".join(name for name, role in self.roles.items() if role.nodes[0] in self.nodes)
 
     def _scoped(self, name: str) -> str:
         return name if self.role.has(Has.CLIENTS) else f"{name}{IN_ROLE}{self.role.name}"
@@ -174,6 +181,8 @@ class RunContext:
         No poll sees the leader of a role without clients, so the fault then lasts until writes are served again."""
         if self.role.has(Has.CLIENTS):
             return [self.timing.failed_over]
+        if self.place in self.fixed_leaders:
+            return [self.timing.outage_s]
         return [self.timing.outage_s, replace(self.timing.served, timeout_s=timeout_s)]
 
     @property

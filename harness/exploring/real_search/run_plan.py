@@ -168,6 +168,7 @@ class NextRun:
             rng,
             connections=frozenset(pair for run in runs for pair in run.connections),
             impossible=frozenset(each for run in runs for each in run.impossible),
+            fixed_leaders=SurveyResults(self.finished).fixed_leaders(),
         )
 
     def _create_planner(self, context: RunContext, changed_parameters: frozenset[str]) -> tuple[RunContext, Planner]:

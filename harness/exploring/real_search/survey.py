@@ -58,12 +58,8 @@ def survey_rows(context: RunContext) -> list[Row]:
     return list(by_cell.values())
 
 
-def _place(context: RunContext) -> str:
-    return " and ".join(name for name, role in context.roles.items() if role.nodes[0] in context.nodes)
-
-
 def _plain_rows(context: RunContext) -> Iterator[Row]:
-    role, place = context.role, _place(context)
+    role, place = context.role, context.place
     for plain in PLAIN_FAULTS:
         if not role.has(plain.needs):
             continue
@@ -90,7 +86,7 @@ def _own_rows(context: RunContext) -> Iterator[Row]:
     for kind in sorted(set(space.own_kinds).difference(space.staged_kinds)):
         if space.can_target(kind, role.name):
             scope = role.name if role.name in map(role_of_variant, space.kinds[kind].variants) else NO_ROLE
-            cell = Cell(_place(context), kind, f"inject {kind} in {scope}" if scope else f"inject {kind}")
+            cell = Cell(context.place, kind, f"inject {kind} in {scope}" if scope else f"inject {kind}")
             yield Row(FAMILY, cell.episode, partial(single_fault, kind, role=scope), role=role, cell=cell)
 
 

@@ -14,7 +14,7 @@ from raftstorm.harness.exploring.bugs import Bug
 from raftstorm.harness.exploring.real_search.reach import Cell, Played
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.results.views.survey_table import CellResult, FailureReference, SurveyTable
+from raftstorm.results.views.survey_table import THE_LEADER, CellResult, FailureReference, SurveyTable
 
 MAX_ATTEMPTS: Final = 2
 """An episode that had no effect, or that the end of its run cut short, gets a second chance."""
@@ -51,6 +51,14 @@ class SurveyResults:
         has_result = any(attempt.played.outage or attempt.has_failed for attempt in attempts)
         return cell.is_required and not has_result and len(attempts) < MAX_ATTEMPTS
 
+    def fixed_leaders(self) -> frozenset[str]:
+        """Returns the roles that stored no write without their leader, whether it was isolated, killed or paused."""
+        stopped = defaultdict(list)
+        for cell in {cell for _, reach in self._runs for cell in reach.cells if cell.target == THE_LEADER}:
+            outages = (attempt.played.outage for attempt in self._attempts[cell.key])
+            stopped[cell.role] += [outage.is_for_whole_fault for outage in outages if outage]
+        return frozenset(role for role, results in stopped.items() if len(results) > 1 and all(results))
+
     def table(self, bugs: Mapping[int, Bug]) -> SurveyTable:
         """`bugs` are the search's failures by number."""
         _, latest = max(self._runs, key=lambda pair: pair[0].number)  # it knew most about the system
@@ -77,7 +85,7 @@ class SurveyResults:
         result.had_no_effect = bool(attempts) and not any(attempt.played.complete for attempt in attempts)
         for attempt in sorted(attempts, key=lambda attempt: not attempt.has_passed):
             if attempt.played.outage:
-                result.writes_stopped_s, result.for_whole_fault = attempt.played.outage
+                result.writes_stopped_s, result.for_whole_fault, result.after_fault_s = attempt.played.outage
                 result.run_passed = attempt.has_passed
                 break
         return result

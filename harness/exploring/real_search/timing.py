@@ -62,6 +62,8 @@ class Timing:
     writes_per_s: float
     followers: int
     """Every replication group has at least this many followers. It is 0 for a system without a leader."""
+    has_fixed_leader: bool = False
+    """True if the calibration has waited in vain for a failover, so that episodes need not."""
 
     @property
     def outage_s(self) -> float:
@@ -82,12 +84,16 @@ class Timing:
         return Condition(self._writes(MISSED_WRITES), timeout_s=self.timeout_s + MAX_WRITING_S)
 
     @property
+    def _election_timeout_s(self) -> float:
+        return DEFAULT_FAILOVER_S if self.has_fixed_leader else self.timeout_s
+
+    @property
     def elected(self) -> Condition:
-        return Condition(new_leader=True, timeout_s=self.timeout_s)
+        return Condition(new_leader=True, timeout_s=self._election_timeout_s)
 
     @property
     def failed_over(self) -> Condition:
-        return Condition(self.served.writes, new_leader=True, timeout_s=self.timeout_s)
+        return Condition(self.served.writes, new_leader=True, timeout_s=self._election_timeout_s)
 
     @property
     def fired(self) -> Condition:
@@ -146,6 +152,7 @@ def estimate_timing(runs: Sequence[Observed], changed: Collection[str]) -> Timin
         served_per_s=max((run.served_per_s for run in _saturated(saturated)), default=inf),
         writes_per_s=median(write_rates) if write_rates else DEFAULT_WRITES_PER_S,
         followers=median_high(run.followers for run in recent) if recent else 0,
+        has_fixed_leader=calibration_failure(runs) is not None,
     )
 
 

@@ -3,24 +3,22 @@
 The schedule has a clock of its own, which stands still during each wait. Its times are therefore the shortest ones, and
 its order never changes, whatever the speed of the machine. What the faults and the clients have done is read from the
 events of the history as they are recorded.
-
-In this module, a *stall* is an unusually long time in which no write is served.
 """
 
 from __future__ import annotations
 
-from collections import Counter, deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections import Counter
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from math import inf
-from statistics import median
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.responses import Stalls, WriteEvidence, is_answer
 from raftstorm.checkers.coverage.fault_coverage import TRIGGERED_BY
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.operations.operation import is_answer, is_read_only
+from raftstorm.checkers.operations.operation import is_read_only
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.leadership import LEADER
@@ -40,18 +38,9 @@ FINAL_LOAD_S: Final = 1.0
 """How long the clients continue after the last entry, once the cluster serves."""
 MAX_EXTRA_LOAD_S: Final = 15.0
 """They continue for up to this much longer if the run has too few operations to be valid."""
-RECENT_WRITES: Final = 100
-STALL_IN_GAPS: Final = 10
-MIN_STALL_NS: Final = NS // 4
-MAX_STALL_NS: Final = NS
 
 Claims = set[tuple[str, str]]
 """Who claims to lead, as pairs of a replication group and a node."""
-
-
-def stall_limit_ns(gaps_ns: Sequence[int]) -> float:
-    """Given the times between successive writes, returns the length from which one of them is a stall."""
-    return min(max(MIN_STALL_NS, STALL_IN_GAPS * median(gaps_ns)), MAX_STALL_NS)
 
 
 @dataclass
@@ -63,31 +52,6 @@ class _SinceLastChange:
     """The highest commit index at that time."""
     writes: Counter[str | None] = field(default_factory=Counter)
     """How many writes each node has served that were sent since then."""
-
-
-class _Stalls:
-    """Adds up the periods in which no write was served. A pause of the load is not one."""
-
-    def __init__(self, now_ns: int) -> None:
-        self._began_ns = self._last_served_ns = now_ns
-        self._gaps_ns: deque[int] = deque(maxlen=RECENT_WRITES)
-        self._stalled_ns = 0
-        self._paused_since_ns: int | None = None
-
-    def served(self, time_ns: int) -> None:
-        gap_ns = time_ns - self._last_served_ns
-        self._gaps_ns.append(gap_ns)
-        self._last_served_ns = time_ns
-        if gap_ns > MIN_STALL_NS and gap_ns > stall_limit_ns(self._gaps_ns):
-            self._stalled_ns += gap_ns
-
-    def load_changed(self, time_ns: int, per_second: float | None) -> None:
-        if self._paused_since_ns is not None:  # leave the pause out of the time since the last write
-            self._last_served_ns += time_ns - max(self._paused_since_ns, self._last_served_ns)
-        self._paused_since_ns = time_ns if per_second == 0 else None
-
-    def served_share(self, now_ns: int) -> float:
-        return 1 - self._stalled_ns / max(1, now_ns - self._began_ns)
 
 
 class _Failover:
@@ -185,7 +149,8 @@ class _NodeStuck(Exception):
 class ConditionalSchedule:
     """Passes a schedule's commands to `put`. It must `observe` the history.
 
-    `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit."""
+    `recovers` waits for the nodes that have stopped serving, and returns False if one has exceeded its limit.
+    `tolerates` may hold or repeat a fault during which the awaited writes did not come (tolerance_wait.py)."""
 
     def __init__(
         self,
@@ -195,17 +160,21 @@ class ConditionalSchedule:
         recovers: Callable[[], Awaitable[bool]] | None = None,
         *,
         has_background_work: bool = False,
+        tolerates: Callable[[Callable[[float], Awaitable[None]]], Awaitable[bool]] | None = None,
+        is_simulated: bool = False,
     ) -> None:
+        self._tolerates, self._is_simulated = tolerates, is_simulated
+        self.is_holding = self._is_over = False
+        self._begins: dict[str, Begin] = {}
+        self._evidence = WriteEvidence()
         self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
         self._has_background_work = has_background_work
         self._since_change = _SinceLastChange(world.now())
-        self._stalls = _Stalls(world.now())
-        self._writes_sent_ns: dict[int | str, int] = {}
-        """For each process that is waiting for a write, when it sent that."""
+        self._stalls = Stalls(world.now())
+        self._pending_writes: dict[int | str, Event] = {}
         self._faults = _FaultTracker()
         self._leaders_before: dict[str, Claims] = {}
         """Who led when each fault was asked to begin."""
-        self._awaited_injections: set[str] = set()
         self._members: list[str] = []
         """The nodes that served at the start."""
 
@@ -263,7 +232,7 @@ class ConditionalSchedule:
         if command.fault in self._faults.unfired_steps:  # a trigger takes effect later, if at all
             return
         self._leaders_before[command.fault] = self._leaders()
-        self._awaited_injections.add(command.fault)
+        self._begins[command.fault] = command
         await self._wait_until_injected(command.fault)
         await self._world.sleep(POLL_INTERVAL_S)
 
@@ -276,13 +245,39 @@ class ConditionalSchedule:
 
     async def _end(self, command: End, condition: Condition) -> None:
         fault = command.fault
-        injection_failed = fault in self._awaited_injections and fault not in self._faults.active
+        injection_failed = fault in self._begins and fault not in self._faults.active
         if condition.fired:
             while await self._wait_for_step(fault, condition.timeout_s):
                 pass
-        if not injection_failed:
-            await self._wait_for(condition, ended_fault=fault)
-        self._send(command)
+        timed_out = not injection_failed and not await self._wait_for(condition, ended_fault=fault)
+        if timed_out and fault in self._begins and (condition.writes or condition.new_leader):
+            fault = await self._hold(fault)
+        self._send(replace(command, fault=fault))
+
+    async def _hold(self, fault: str) -> str:
+        """Returns the id of the fault, or of its repetition, once that can be healed. Raises _NodeStuck."""
+
+        async def repeat_after(seconds: float) -> None:
+            nonlocal fault
+            self._send(End(fault))
+            await self._require_recovery()
+            await self._world.sleep(seconds)
+            repetition = replace(self._begins[fault], fault=f"{fault}-2")
+            fault = repetition.fault
+            await self._begin(repetition)
+
+        self.is_holding = True
+        try:
+            if (self._tolerates is not None and not await self._tolerates(repeat_after)) or self._is_over:
+                raise _NodeStuck
+        finally:
+            self.is_holding = False
+        return fault
+
+    async def finish(self, is_stopped: Callable[[], bool]) -> None:
+        """At the end of the load, waits for the result of holding a fault."""
+        self._is_over = True
+        await self._wait_until(lambda: not self.is_holding or is_stopped())
 
     async def _wait_for_step(self, trigger: str, timeout_s: float | None) -> bool:
         """Waits for the actions so far to end, and returns whether another step of the trigger then fires in time."""
@@ -364,13 +359,15 @@ class ConditionalSchedule:
     def _observe_operation(self, event: Event) -> None:
         if event.type is EventType.INVOKE:
             if not is_read_only(event.f, event.value, event.read):
-                self._writes_sent_ns[event.process] = event.time
+                self._pending_writes[event.process] = event
             return
-        sent_ns = self._writes_sent_ns.pop(event.process, None)
-        if sent_ns is None or not is_answer(event):
+        if (invoke := self._pending_writes.pop(event.process, None)) is None:
+            return
+        # Stored simulations must replay unchanged, and they counted rejections too.
+        if not (is_answer(event) if self._is_simulated else self._evidence.shows_service(invoke, event)):
             return
         self._stalls.served(event.time)
-        if sent_ns >= self._since_change.since_ns:
+        if invoke.time >= self._since_change.since_ns:
             self._since_change.writes[event.served_by or event.node] += 1
 
     def _observe_fault(self, fault: str, event: Event) -> None:

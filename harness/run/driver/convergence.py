@@ -1,19 +1,26 @@
 """Waits for the nodes of a system without linearizable reads to converge, by reading every key through each of them.
 
 No single read of such a system shows its final state. checkers/replica_agreement.py checks the last round.
+
+A node may be a proxy before several replicas. So each round has new connections, and a key has converged only once it
+was right in several rounds in a row.
 """
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.events import NEMESIS, NOT_LEADER, Event, EventType
-from raftstorm.checkers.operations.canonical_json import canonical, comparable
+from raftstorm.checkers.cluster.responses import is_redirected
+from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.invariants.convergence import has_converged
+from raftstorm.checkers.operations.canonical_json import comparable
 from raftstorm.checkers.operations.key_access import Key
+from raftstorm.checkers.operations.operation import Operation, operation
+from raftstorm.checkers.replica_agreement import READS_IN_A_ROW
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
@@ -28,6 +35,9 @@ from raftstorm.harness.world import World
 
 ROUND_PAUSE_S: Final = 0.25
 ROUND_TIMEOUT_S: Final = 30.0
+ROUNDS_AFTER_WRONG_READ: Final = 10
+ROUNDS_AFTER_RELAPSE: Final = 30
+"""A key that was right and then wrong has replicas that differ, and hundreds of rounds in which to be lucky."""
 
 
 def convergent_mode(plan: Plan) -> str | None:
@@ -56,14 +66,15 @@ class Convergence:
         self._nodes = plan.topology.client_nodes
         self._timeout_ns = traits(plan.system).convergence_timeout_s * NS
         self._mode = mode
-        self._updates: dict[Key, list[Event]] = defaultdict(list)
-        self._responses: dict[Key, dict[str | None, Event]] = defaultdict(dict)
+        self._updates: dict[Key, list[Operation]] = defaultdict(list)
+        self._invocations: dict[int | str, Event] = {}
+        self._responses: dict[Key, dict[str | None, Operation]] = defaultdict(dict)
         """The latest response to a final read, by key and node."""
         recorder.subscribe(self._observe)
 
     @property
     def diverged(self) -> bool:
-        return any(len({*map(comparable, self._results(key))}) > 1 for key in self._responses)
+        return any(len({comparable(read.value) for read in self._results(key)}) > 1 for key in self._responses)
 
     def _waiting_keys(self) -> Collection[Key]:
         return () if self._progress is None else self._progress.backlog.waiting()
@@ -86,17 +97,35 @@ class Convergence:
     async def run(self, reads: Mapping[int, Sequence[Invocation]]) -> None:
         """Repeats the reads until all keys have settled or the time is up. `reads` is keyed by workload index."""
         began_ns = self._world.now()
-        self._responses.clear()
-        pending = self._unsettled(reads, given_up=())
-        while any(pending.values()):
+        needed = {read.key: READS_IN_A_ROW for own in reads.values() for read in own if read.read}
+        right = Counter[Key]()
+        while needed:
             round_ns = self._world.now()
-            generators = {workload: gen.lift(self._through_every_node(pending[workload])) for workload in pending}
-            await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, generators))
-            if self._is_time_up(began_ns, round_ns):
-                return
-            pending = self._unsettled(pending, given_up=self._waiting_keys() if self._has_stalled() else ())
-            if any(pending.values()):
+            await self._read_round(reads, needed)
+            is_time_up = self._is_time_up(began_ns, round_ns)
+            given_up = self._waiting_keys() if self._has_stalled() else ()
+            is_confirming = False
+            for key in list(needed):
+                is_correct = self._is_correct(key)
+                if is_correct and self._have_all_answered(key):
+                    right[key] += 1
+                    is_confirming = True
+                elif is_time_up or key in given_up:
+                    needed[key] = 0
+                elif self._results(key) and not is_correct:
+                    rounds = ROUNDS_AFTER_RELAPSE if right.pop(key, 0) else ROUNDS_AFTER_WRONG_READ
+                    needed[key] = max(needed[key], rounds)
+            needed = {key: rounds for key, rounds in needed.items() if right[key] < rounds}
+            if needed and not is_confirming:
                 await self._world.sleep(ROUND_PAUSE_S)
+
+    async def _read_round(self, reads: Mapping[int, Sequence[Invocation]], keys: Collection[Key]) -> None:
+        for key in keys:
+            self._responses.pop(key, None)
+        await self._interpreter.replace_processes()
+        due = {workload: [read for read in own if read.key in keys] for workload, own in reads.items()}
+        generators = {workload: gen.lift(self._through_every_node(own)) for workload, own in due.items()}
+        await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, generators))
 
     def _is_time_up(self, first_round_ns: int, this_round_ns: int) -> bool:
         """Returns whether to stop reading. The limit is extended while accepted work keeps becoming visible."""
@@ -112,16 +141,6 @@ class Convergence:
             unchanged_since_ns = pause.since_ns
         return this_round_ns >= max(first_round_ns, unchanged_since_ns) + self._timeout_ns
 
-    def _unsettled(
-        self, reads: Mapping[int, Sequence[Invocation]], given_up: Collection[Key]
-    ) -> dict[int, list[Invocation]]:
-        return {
-            workload: [
-                each for each in invocations if each.read and each.key not in given_up and not self._settled(each.key)
-            ]
-            for workload, invocations in reads.items()
-        }
-
     def _through_every_node(self, reads: Sequence[Invocation]) -> list[Invocation]:
         return [
             msgspec.structs.replace(read, read=self._mode, node=node, final=True)
@@ -130,41 +149,22 @@ class Convergence:
         ]
 
     def _observe(self, event: Event) -> None:
-        if event.process == NEMESIS or event.type is EventType.INVOKE:
+        if event.process == NEMESIS:
             return
+        if event.type is EventType.INVOKE:
+            self._invocations[event.process] = event
+            return
+        op = operation(self._invocations.pop(event.process, event), event)
         if event.final:
-            self._responses[event.key][event.node] = event
+            self._responses[event.key][event.node] = op
         elif event.read is None and event.type is not EventType.FAIL:
-            self._updates[event.key].append(event)
+            self._updates[event.key].append(op)
 
-    def _results(self, key: Key) -> list[Any]:
-        return [event.value for event in self._responses[key].values() if event.type is EventType.OK]
+    def _results(self, key: Key) -> list[Operation]:
+        return [read for read in self._responses[key].values() if read.outcome is EventType.OK]
 
-    def _settled(self, key: Key) -> bool:
-        """Returns whether all nodes agree on a correct value. A follower that rejects all reads does not count."""
-        errors = [event.error or "" for event in self._responses[key].values() if event.type is not EventType.OK]
-        return all(error.startswith(NOT_LEADER) for error in errors) and self._is_correct(key)
+    def _have_all_answered(self, key: Key) -> bool:
+        return all(read.outcome is EventType.OK or is_redirected(read) for read in self._responses[key].values())
 
     def _is_correct(self, key: Key) -> bool:
-        results = self._results(key)
-        nodes_agree = len({*map(comparable, results)}) == 1
-        return nodes_agree and _reflects(self._updates[key], results[0])
-
-
-def _reflects(updates: Sequence[Event], result: Any) -> bool:
-    """Returns False if a result evidently misses an acknowledged update.
-
-    Nodes can agree and still all be behind, for example until a search index is refreshed."""
-    acknowledged = [event for event in updates if event.type is EventType.OK]
-    added = [event.value for event in acknowledged if event.f in ("add", "send")]
-    if isinstance(result, list | tuple):  # a set or a stream
-        removed = [event.value for event in updates if event.f == "remove"]
-        return set(map(canonical, added)) <= set(map(canonical, [*result, *removed]))
-    is_counter = type(result) is int and all(type(event.value) is int for event in updates)
-    if added and is_counter:
-        uncertain = [event.value for event in updates if event.type is EventType.INFO]
-        lowest = sum(added) + sum(amount for amount in uncertain if amount < 0)
-        highest = sum(added) + sum(amount for amount in uncertain if amount > 0)
-        return bool(lowest <= result <= highest)
-    was_written = any(event.f == "write" for event in acknowledged)
-    return result is not None or not was_written
+        return has_converged(self._updates[key], self._results(key))

@@ -3,7 +3,7 @@
 1. The main phase. The interpreter runs the clients, while a schedule sends commands to the nemesis through a queue.
    On real nodes, probes first find out what works.
 2. Healing. All faults end, and the run waits for a leader and for the nodes to catch up.
-3. Probes of whatever worked before, the final reads, and the comparison of the members' states.
+3. The final reads, probes of whatever worked before, and the comparison of the members' states.
 4. The final restart, if it is planned. All nodes crash and restart, and phase 3 is repeated.
 
 `steps` lists what follows the main phase. Each step is marked as done, or as skipped with a reason, and the verdict
@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
-from contextlib import AbstractContextManager
+from contextlib import AbstractContextManager, suppress
 from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
@@ -27,8 +27,9 @@ import msgspec
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import PluginError, StartFailed
+from raftstorm.harness.errors import ControlError, HealFailed, PluginError, StartFailed
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
 from raftstorm.harness.nemesis.nemesis import HEAL_DEADLINE_S, Nemesis
@@ -54,11 +55,13 @@ from raftstorm.harness.run.driver.replica_comparison import (
     compare_states,
 )
 from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.run.driver.tolerance_wait import is_loss_tolerated
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import Queue
+from raftstorm.results.storage.untrusted_values import mapping
 
 log = logging.getLogger("raftstorm")
 log.addHandler(logging.NullHandler())
@@ -68,6 +71,8 @@ LEADER_AFTER_HEAL_S: Final = 20.0
 CATCH_UP_S: Final = 30.0
 """How long healed nodes get to catch up before the final reads."""
 FINAL_READS_S: Final = 30.0
+HANG_MARGIN_S: Final = 5.0
+"""The polls of a server that hangs must cover the recovery limit, and each takes a while to fail."""
 POLL_INTERVAL_S: Final = 0.05
 
 MAIN_PHASE: Final = "the rest of the main phase"
@@ -159,6 +164,7 @@ class Coordinator:
         self._main_began_ns: int | None = None
         self._is_main_over = False
         self._hook_error: PluginError | None = None
+        self._player: ConditionalSchedule | None = None
 
         # How the run went, for the caller to store.
         self.interrupted: Interrupted | None = None
@@ -256,6 +262,7 @@ class Coordinator:
             self._end_steered_run()
             return
         is_early = self._main_elapsed_ns() < int(self._experiment.time_limit * 1e9)
+        is_early |= self._player is not None and self._player.is_holding and not self._is_main_over
         if is_early and self.interrupted is None:
             self.interrupted = Interrupted(round(self._main_elapsed_ns() / 1e9, 3), self._experiment.time_limit)
         self.interpreter.stop()
@@ -330,6 +337,13 @@ class Coordinator:
         """Returns True if something that worked before the faults has failed for longer than the recovery limit."""
         return self._real is not None and bool(self._real.recovery.unrecovered)
 
+    @property
+    def is_stuck(self) -> bool:
+        """True if a service, accepted work or a replica has exceeded its limit."""
+        if self._real is None:
+            return False
+        return self._exceeds_recovery_limit() or self._real.progress.has_stalled or bool(self._real.progress.lag.stalls)
+
     def _skip(self, reason: str, *names: str) -> None:
         """Records steps as not done, for a reason that does not weaken the verdict or that decides it already."""
         for name in names:
@@ -345,6 +359,8 @@ class Coordinator:
             schedules.append(self._world.spawn(bursts, name="bursts"))
         try:
             await self.interpreter.run(None if self._real and self._is_stopped() else self._operations())
+            if self._real is not None and self._player is not None and self._player.is_holding:
+                await self._real.recovery.without_load(partial(self._player.finish, self._is_stopped))
         finally:
             self._is_main_over = True
             for task in schedules:
@@ -373,8 +389,17 @@ class Coordinator:
         # A user who steers the run may inject faults of which the schedule knows nothing.
         wait_for_recovery = None if self._real is None or self._experiment.steered else self._real.between_faults
         has_work = self.recovery_terms.work_limit_s is not None
-        player = ConditionalSchedule(
-            self._world, self._monitor, self._put_scheduled, wait_for_recovery, has_background_work=has_work
+        tolerates = None
+        if self._real and wait_for_recovery and any(fault.episode for fault in (self._plan.script or Script()).faults):
+            tolerates = partial(is_loss_tolerated, self._real.recovery, self.recovery_terms.limit_s)
+        player = self._player = ConditionalSchedule(
+            self._world,
+            self._monitor,
+            self._put_scheduled,
+            wait_for_recovery,
+            has_background_work=has_work,
+            tolerates=tolerates,
+            is_simulated=self._real is None,
         )
         self._recorder.subscribe(player.observe)
         if self._real is None:  # a stored simulation must replay to the same end
@@ -425,13 +450,34 @@ class Coordinator:
         heal_all = partial(
             self._nemesis.heal_all, deadline_s=max(HEAL_DEADLINE_S, traits(self._system).startup_timeout_s)
         )
-        await (heal_all() if self._real is None else self._real.recovery.without_load(heal_all))  # a repair may probe
+        healing = heal_all() if self._real is None else self._real.recovery.without_load(heal_all)  # a repair may probe
+        await self._unless_hung(HEALING, healing)
         await self._wait_ready()
         self.steps[HEALING].done = True
         if self._exceeds_recovery_limit():
             self._skip(NOT_RECOVERED, CATCHING_UP)
         else:
             await self._wait_caught_up(CATCH_UP_S)
+
+    async def _unless_hung(self, step: str, work: Awaitable[None]) -> None:
+        """If a step fails, records the servers that run but have not responded for the recovery limit."""
+        deadline_ns = self._world.now() + (self.recovery_terms.limit_s + HANG_MARGIN_S) * 1e9
+        try:
+            await work
+        except (HealFailed, final_restart.RestartFailed):
+            while (hung := await self._unresponsive_servers()) and self._world.now() < deadline_ns:
+                await self._world.sleep(1)
+            if hung:
+                reason = f"{', '.join(hung)} did not respond"
+                self.steps[step] = PlannedStep(step, skipped=reason, harmless=True, unresponsive=hung)
+            raise
+
+    async def _unresponsive_servers(self) -> tuple[str, ...]:
+        if self._real is not None and self._capabilities.processes is not None:
+            with suppress(ControlError):
+                details = (await self._capabilities.processes.verify_healed()).details
+                return tuple(node for node, found in details.items() if mapping(found).get(UNRESPONSIVE))
+        return ()
 
     async def _wait_ready(self) -> None:
         """Waits for a leader. Without one, a few reads show whether the cluster serves despite what it reports."""
@@ -519,9 +565,10 @@ class Coordinator:
             script = self._plan.script or Script()
             any_byte = any(fault.any_byte for fault in script.faults)
             capabilities = self._capabilities.with_power_semantics(strict=script.has_strict_power, any_byte=any_byte)
-            await final_restart.restart_all(
+            restart = final_restart.restart_all(
                 names, capabilities, self._recorder, power_loss=power_loss, simulated=self._plan.backend.simulated
             )
+            await self._unless_hung(final_restart.PHASE, restart)
             self.restarted = self.steps[final_restart.PHASE].done = True
             self._monitor.forget()
             await self._wait_ready()

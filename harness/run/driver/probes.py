@@ -15,10 +15,11 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.responses import ResponseClass, classify
 from raftstorm.checkers.cluster.silences import BULK_READS, Kind, Service, kind_of
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
-from raftstorm.checkers.operations.operation import REMOVALS, is_answer
+from raftstorm.checkers.operations.operation import REMOVALS
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import Context, Generator, Rng
 from raftstorm.harness.plugins.generator.base import NS
@@ -34,6 +35,8 @@ DRAWS: Final = 60
 """How many operations are drawn from a generator to find one of a wanted kind."""
 FAILURES_PER_KEY: Final = 12
 """The key changes after this many failures, because one shard may be down while others work."""
+QUICK_RETRIES: Final = 3
+"""A few rejections are usual, since some compare-and-sets are meant to fail."""
 RETRY_NS: Final = NS // 4
 REPEAT_NS: Final = NS // 20
 """The pauses after a probe that failed, and after one that succeeded without proving its service."""
@@ -133,11 +136,27 @@ class Probes:
             self._send(route, Invocation(f=service.kind.name, key=service.key, value=unused))
         elif service.key is not None:
             self._send(route, read_of(service.key, reads[service.key]))
-        elif service.kind is None and (keys := [key for key in reads if reads[key].f not in BULK_READS]):
-            key = keys[self._rng().below(len(keys))]
-            self._send(route, read_of(key, reads[key]))
-        elif not only_reads and not self.send_new(route, lambda kind: service.kind in (None, kind)):
-            self.send_new(route, lambda kind: True)  # a release needs an acquire first, and a cas a write
+        else:
+            self._send_on_any_key(route, service.kind, only_reads=only_reads)
+
+    def _send_on_any_key(self, route: Route, kind: Kind | None, *, only_reads: bool) -> None:
+        """A new key may be unreadable until it is written, and an old one may be damaged, so reads try both."""
+        reads = [read for read, its_kind in self._old_reads(route.workload) if kind in (None, its_kind)]
+        prefers_old = kind is None or (only_reads and route.sent % 2 == 0)
+        if not (prefers_old and (reads or only_reads)) and self.send_new(route, lambda each: kind in (None, each)):
+            return
+        if reads and (kind is None or only_reads):
+            self._send(route, reads[self._rng().below(len(reads))])
+        elif not only_reads:
+            self.send_new(route, lambda each: True)  # a release needs an acquire first, and a cas a write
+
+    def _old_reads(self, workload: str) -> list[tuple[Invocation, Kind]]:
+        reads = (read_of(key, read) for key, read in self._reads[workload].items() if read.f not in BULK_READS)
+        return [(read, kind_of(workload, read.f, read.value, read.read)) for read in reads]
+
+    def read_kinds(self) -> set[Kind]:
+        """Returns the kinds of operation that can be probed without a preceding update."""
+        return {kind for workload in self._workloads for _, kind in self._old_reads(workload)}
 
     def is_in_flight(self, service: Service) -> bool:
         return any(route.service == service for route in self._in_flight.values())
@@ -176,8 +195,10 @@ class Probes:
         if event.type is EventType.INVOKE:
             return
         del self._in_flight[event.process]
-        if not is_answer(event):
-            route.due_ns, route.failures = event.time + RETRY_NS, route.failures + 1
+        if (found := classify(event)) is not ResponseClass.TOOK_EFFECT:
+            route.failures += 1
+            if found is not ResponseClass.REJECTED or route.failures > QUICK_RETRIES:
+                route.due_ns = event.time + RETRY_NS
             if route.failures >= FAILURES_PER_KEY:
                 self.use_new_keys(route)
 

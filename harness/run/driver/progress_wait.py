@@ -164,6 +164,24 @@ class ProgressWait:
                 return
             await self._world.sleep(POLL_INTERVAL_S)
 
+    async def before_final_reads(self) -> None:
+        """Sends a fresh request if the newest work stays missing, since only that tells lost work from stalled work.
+
+        Reads come first, because the request could also repair a replica."""
+
+        def is_missing() -> bool:
+            pause = self.backlog.pause()
+            return bool(self.backlog.waiting()) and (pause is None or pause.is_stall or self.lacks_fresh_request)
+
+        deadline_ns = self._world.now() + min(RESPONSE_TIMEOUT_S, (self.terms.work_limit_s or 0) / 3) * NS
+        while is_missing() and self._world.now() < deadline_ns:
+            for key in self.backlog.waiting():
+                self._send(read_of(key, self.backlog.reads[key]))
+            await self._world.sleep(POLL_INTERVAL_S)
+        if is_missing():
+            *_, self._latest_key = self.backlog.waiting()  # other keys may have had their final reads
+            await self.send_fresh_request()
+
     def _is_work_yet_to_resume(self) -> bool:
         """Step 2. Requests from before the last fault are not awaited, because they may be redelivered much later."""
         backlog, pause = self.backlog, self.backlog.pause()

@@ -7,12 +7,13 @@ a message stays hidden while another consumer holds it. The workload's own drain
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Mapping, Sequence
+from collections.abc import Collection, Hashable, Iterable, Mapping, Sequence
 from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.events import NOT_LEADER, Event, EventType
+from raftstorm.checkers.cluster.responses import ResponseClass, classify
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Step, fill
@@ -42,18 +43,19 @@ class QueueDrain:
         """When a dequeue last failed or returned a message."""
         recorder.subscribe(self._observe)
 
-    async def run(self, nodes: Sequence[str], declared: Traits) -> None:
+    async def run(self, nodes: Sequence[str], declared: Traits, checked: Collection[str] = ()) -> None:
         """Dequeues until no message is missing, or all nodes have stayed empty for long enough to redeliver it."""
         timeout_ns = declared.convergence_timeout_s * NS
         quiet_ns = timeout_ns if declared.at_least_once else 0
-        rounds = self._rounds(self._enqueued, nodes)
+        keys = [key for key in self._enqueued if key not in checked]
+        rounds = self._rounds(keys, nodes)
         if rounds and declared.at_least_once:
             await self._interpreter.replace_processes()  # closing a consumer releases the messages that it holds
         self._progress_ns = self._unsettled_ns = self._world.now()
         while rounds:
             began = self._world.now()
             await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, rounds))
-            incomplete = [key for key, elements in self._enqueued.items() if not elements <= self._dequeued[key]]
+            incomplete = [key for key in keys if not self._enqueued[key] <= self._dequeued[key]]
             rounds = self._rounds(incomplete, nodes)
             stayed_empty = began >= self._unsettled_ns + quiet_ns
             is_stuck = began >= self._progress_ns + quiet_ns + timeout_ns
@@ -76,7 +78,7 @@ class QueueDrain:
         elif event.f == "drain" and event.type is EventType.OK and isinstance(event.value, list):
             self._dequeued[event.key].update(map(canonical, event.value))
         elif event.f == "dequeue" and event.type is not EventType.INVOKE:
-            failed = event.type is not EventType.OK and not (event.error or "").startswith(NOT_LEADER)
+            failed = classify(event) not in (ResponseClass.TOOK_EFFECT, ResponseClass.REDIRECTED)
             if failed or event.value is not None:
                 self._unsettled_ns = event.time
             if event.value is not None and canonical(event.value) not in self._dequeued[event.key]:

@@ -45,12 +45,21 @@ class ReadBack:
         self._last_read_ns = 0
         recorder.subscribe(self._observe)
 
-    async def run(self, final_reads: Generator, timeout_s: float, convergence: Convergence | None = None) -> None:
-        """Runs the workloads' final reads, then reads what they missed until no read has succeeded for `timeout_s`."""
-        self._unread = dict(self._written)  # a write that was read before a heal or a restart can still be lost
+    async def run(
+        self,
+        final_reads: Generator,
+        timeout_s: float,
+        convergence: Convergence | None = None,
+        checked: Collection[Key] = (),
+    ) -> None:
+        """Runs the workloads' final reads, then reads what they missed until no read has succeeded for `timeout_s`.
+
+        Only the `checked` keys are left out: a write that was read before a heal or a restart can still be lost."""
+        keys = [key for key in self._written if key not in checked]
+        self._unread = dict.fromkeys(keys)
         await self._interpreter.run(final_reads)
         if convergence is not None:
-            await convergence.run(self._reads(self._written))
+            await convergence.run(self._reads(keys))
         await self.read_remaining(timeout_s)
 
     async def read_remaining(self, timeout_s: float) -> None:

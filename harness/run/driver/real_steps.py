@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine
 from functools import partial
 from math import inf
 from typing import Any, Final
@@ -22,6 +22,8 @@ from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
 
 BEFORE_HOOK_S: Final = 5.0
+
+Hook = Callable[[], Coroutine[Any, Any, None]]
 
 
 class RealSteps:
@@ -49,29 +51,43 @@ class RealSteps:
         """Waits until the nodes serve and work advances. Returns False if either takes too long."""
         return await self.recovery.between_faults() and await self.progress.between_faults()
 
-    async def final_reads(
-        self, system: System, run_hook: Callable[[], Coroutine[Any, Any, None]], seconds: float, *, waits: bool
-    ) -> None:
-        """Waits until every operation works, runs the system's hook, and reads everything.
+    async def final_reads(self, system: System, run_hook: Hook, seconds: float, *, waits: bool) -> None:
+        """Reads everything, and only then probes the updates, because a write may repair a replica that is behind.
 
         Unless it `waits`, as after an interruption, it only reads."""
-        recovery, has_hook = self.recovery, self._terms.assisted and isinstance(system, PreparesFinalReads)
+        recovery = self.recovery
         await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
         if self._terms.assisted:  # the system needed a hook or a restart to recover, so count from now
             recovery.silences.restart(self._world.now())
-        # The hook may be what makes the probes' updates visible, but also what makes the system work again.
-        works = not waits or await recovery.before_final_reads(BEFORE_HOOK_S if has_hook else inf)
+        if not waits:
+            await self._run_hook(system, run_hook)
+            await self._read_keys(system, seconds, checked=())
+            return
+        await self._prepare(recovery.until_readable, system, run_hook)
+        await self._read_and_wait(system, seconds, checked=())
+        if self.progress.backlog.waiting() and not recovery.unrecovered:
+            return  # that decides the verdict, and new work would restart the timing of what is missing
+        checked = set(self._interpreter.keys)
+        was_unrecovered = bool(recovery.unrecovered)
+        await self._prepare(recovery.before_final_reads, system, run_hook)
+        await self._read_and_wait(system, seconds, () if was_unrecovered and not recovery.unrecovered else checked)
+
+    async def _prepare(self, wait: Callable[[float], Awaitable[bool]], system: System, run_hook: Hook) -> None:
+        """Waits and runs the hook. That may be what makes updates visible, but also what makes the system work."""
+        has_hook = self._terms.assisted and isinstance(system, PreparesFinalReads)
+        works = await wait(BEFORE_HOOK_S if has_hook else inf)
         await self._run_hook(system, run_hook)
-        if has_hook:
-            recovery.silences.restart(self._world.now())
-            if not works and await recovery.before_final_reads():
+        if has_hook and not self.recovery.unrecovered:
+            self.recovery.silences.restart(self._world.now())
+            if not works and await wait(inf):
                 await self._run_hook(system, run_hook)
 
+    async def _read_and_wait(self, system: System, seconds: float, checked: Collection[str]) -> None:
         began_ns = self._world.now()
-        await self._read_everything(system, seconds)
-        if waits and await recovery.after_final_reads(began_ns):
-            await self._read_everything(system, seconds)
-        if waits and not recovery.unrecovered:
+        await self._read_keys(system, seconds, checked)
+        if await self.recovery.after_final_reads(began_ns, checked):
+            await self._read_keys(system, seconds, checked)
+        if not self.recovery.unrecovered:
             await self.progress.for_replicas()
 
     async def update_keys(self, seconds: float, *, only_failing: bool) -> None:
@@ -79,18 +95,19 @@ class RealSteps:
         if not self._plan.experiment.keep and await self.recovery.update_keys(only_failing=only_failing):
             await self._read_back.read_remaining(seconds)
 
-    async def _run_hook(self, system: System, run_hook: Callable[[], Coroutine[Any, Any, None]]) -> None:
-        """Sends a request that shows whether background work goes on, and runs the hook."""
+    async def _run_hook(self, system: System, run_hook: Hook) -> None:
         recovery, progress = self.recovery, self.progress
-        if progress.lacks_fresh_request or progress.backlog.waiting():
-            await recovery.without_load(progress.send_fresh_request)
+        if progress.backlog.waiting():
+            await recovery.without_load(progress.before_final_reads)
         if isinstance(system, PreparesFinalReads) and progress.backlog.waiting():  # the hook may wait for that work
             await recovery.without_load(partial(progress.unless_stalled, run_hook))
         else:
             await run_hook()
 
-    async def _read_everything(self, system: System, seconds: float) -> None:
+    async def _read_keys(self, system: System, seconds: float, checked: Collection[str]) -> None:
+        """Reads all keys but the `checked` ones."""
         if self.recovery.unrecovered:  # what has not recovered would use up any time that the reads are given
             seconds = FINAL_CALL_TIMEOUT_S
-        await self._queue_drain.run(self._plan.topology.client_nodes, traits(system))
-        await self._read_back.run(self._mix.final(seconds, self._interpreter.keys), seconds, self.convergence)
+        await self._queue_drain.run(self._plan.topology.client_nodes, traits(system), checked)
+        keys = [key for key in self._interpreter.keys if key not in checked]
+        await self._read_back.run(self._mix.final(seconds, keys), seconds, self.convergence, checked)

@@ -11,20 +11,19 @@ from collections.abc import Awaitable, Callable, Collection, Sequence
 from math import ceil, inf
 from typing import Final, TypeVar
 
+from raftstorm.checkers.cluster.responses import CLIENT_BUG, TIMEOUTS, error_code
 from raftstorm.checkers.cluster.silences import (
-    CLIENT_BUG,
     CLUSTER,
-    TIMEOUTS,
     RecoveryTerms,
     Service,
     Silence,
     Silences,
-    error_code,
 )
 from raftstorm.checkers.events import Event
+from raftstorm.harness import plugins
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.generator.base import NS
-from raftstorm.harness.plugins.system import UNAVAILABLE, Status, traits
+from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
@@ -67,11 +66,8 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
         durable=declared.durable,
         work_limit_s=None if convergent_mode(plan) is None else declared.convergence_timeout_s,
         probed=not (plan.script and plan.script.operations),
+        built_in=tuple(each.name for each in plan.workloads if each.name in plugins.built_in("workload")),
     )
-
-
-def _is_up(status: Status | None) -> bool:
-    return status is not None and status.role != UNAVAILABLE
 
 
 def _keeps_timing_out(silence: Silence) -> bool:
@@ -104,6 +100,7 @@ class RecoveryWait:
         self._tried: set[Service] = set()
         """Each kind of operation that was sent through each node before the faults."""
         self._has_client_bug = False
+        self._polled_ns: dict[str, int] = {}
         self._observe_polls()
         recorder.subscribe(self._observe)
 
@@ -157,13 +154,37 @@ class RecoveryWait:
         silent = self.silences.current()
         return not any(each in silent and silent[each].until_ns > now_ns for each in remaining)
 
+    async def writes_resume(self, seconds: float) -> bool:
+        """Probes updates during the loss of a node. Returns False once they have failed for this long."""
+        tolerance, loss = self.silences.tolerance, self.silences.tolerance.current
+        updates = [Service(kind=kind) for kind in sorted(self.silences.effective_ns) if not kind.shows_data]
+        if loss is None or not updates:
+            return True
+        slow_ns = self._world.now() + SHORT_TIMEOUTS_S * NS
+
+        async def probe() -> bool:
+            self._observe_polls()
+            if self._world.now() > slow_ns:
+                await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+            await self._probe(updates, (), only_reads=False)
+            return tolerance.current is loss and loss.stopped_s < seconds
+
+        await wait_while(self._world, probe, 2 * seconds)
+        return loss.stopped_s < seconds
+
+    async def until_readable(self, timeout_s: float = inf) -> bool:
+        """Waits until each kind of read works, without updating anything. Returns False if some do not."""
+        now_ns, kinds = self._world.now(), self._probes.read_kinds()
+        reads = [each for each in self.silences.unproven(now_ns) if each.kind in kinds]
+        return not await self.without_load(lambda: self._wait(reads, now_ns, timeout_s, only_reads=True))
+
     async def before_final_reads(self, timeout_s: float = inf) -> bool:
         """Waits until each kind of operation and each node works. Returns False if some do not."""
         self._probes.use_new_keys()
         now_ns = self._world.now()
         return not await self.without_load(lambda: self._wait(self._unproven(now_ns), now_ns, timeout_s))
 
-    async def after_final_reads(self, reads_began_ns: int) -> bool:
+    async def after_final_reads(self, reads_began_ns: int, checked: Collection[str] = ()) -> bool:
         """Waits for the nodes and keys that the final reads missed. Returns True if that made a key readable."""
 
         def is_unread(service: Service) -> bool:
@@ -172,7 +193,9 @@ class RecoveryWait:
         silent = [each for each in self._silent() if each.kind is None and (each.key is None or is_unread(each))]
         awaited = list(silent)
         for node in self._nodes:
-            awaited += _sample([each for each in self._probes.key_reads(node) if is_unread(each)])
+            awaited += _sample(
+                [each for each in self._probes.key_reads(node) if each.key not in checked and is_unread(each)]
+            )
         await self.without_load(lambda: self._wait(awaited, reads_began_ns, only_reads=True))
         return not self.unrecovered and any(each.key and not each.node and not is_unread(each) for each in silent)
 
@@ -284,9 +307,12 @@ class RecoveryWait:
 
     def _observe_polls(self) -> None:
         for node, sample in self._monitor.samples.items():
-            self.silences.observe_poll(node, sample.time, _is_up(sample.status))
+            if self._polled_ns.get(node) != sample.time:
+                self._polled_ns[node] = sample.time
+                self.silences.observe_poll(node, sample.time, sample.status.role if sample.status else None)
 
     def _observe(self, event: Event) -> None:
+        self._observe_polls()  # what a response shows depends on the role of its node
         self.silences.observe(event)
         if event.probe and error_code(event.error) == CLIENT_BUG:  # waiting cannot cure that
             self._has_client_bug = True

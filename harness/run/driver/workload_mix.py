@@ -31,6 +31,7 @@ from raftstorm.harness.world import World
 
 EXTRA_CLIENT_OFFSET: Final = 1_000_000
 """Offsets the numbers of a process's clients for other workloads. They name sessions, so they must be unique."""
+SINGLE_KEY_OPERATIONS: Final = 1000
 FIRST_PROBE_KEY: Final = 1_000_000
 """The keys of probes have numbers from this one on, far above those of the load."""
 
@@ -90,12 +91,18 @@ class WorkloadMix:
     def probes(self, name: str, first_key: int) -> Generator | None:
         """Returns a workload's operations for one process on keys from this number on, or None if it cannot do that."""
         workload = next(workload for workload in self._workloads if workload.name == name)
-        if self._scripted:
+        if self._scripted or self._has_single_key:
             return None
         generator = gen.lift(workload.generator(replace(self._options, keys=1, first_key=first_key), 1))
         step = generator.next(gen.Context(0, free=1, all=1, processes=(0,), concurrency=1, rng=gen.Rng(0, 0)))
         keys = keys_of(step[0].f, step[0].key, step[0].value) if isinstance(step, tuple) else ()
         return generator if any(str(key).endswith(str(first_key)) for key in keys) else None
+
+    @property
+    def _has_single_key(self) -> bool:
+        """True if the user has asked for one key that is never retired. The system may then be a single object."""
+        operations = (self._experiment.rate or 0) * self._experiment.time_limit
+        return self._options.keys == 1 and self._options.ops_per_key >= max(operations, SINGLE_KEY_OPERATIONS)
 
     def final(self, seconds: float, keys: Sequence[str]) -> Generator:
         """Returns the generator for the final reads of `keys`, which are ordered oldest first."""

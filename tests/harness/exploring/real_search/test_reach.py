@@ -266,12 +266,14 @@ def test_a_fault_counts_only_if_it_took_effect_and_met_traffic(tmp_path, outcome
 @pytest.mark.parametrize(
     ("story", "outage"),
     [
-        ("begin write ok end write ok", (1, False)),
-        ("begin write fail write ok end write ok", (3, False)),
-        ("begin write fail end write ok", (5, True)),
-        ("begin write fail delete end write ok", (7, True)),
-        ("write begin end ok", (4, True)),
-        ("begin end write ok", (1, False)),  # no client tried meanwhile
+        ("begin write ok end write ok", (1, False, 0)),
+        ("begin write fail write ok end write ok", (3, False, 0)),
+        ("begin write fail end write ok", (5, True, 3)),
+        ("begin write fail delete end write ok", (7, True, 3)),
+        ("begin write fail mismatch end write ok", (7, True, 3)),
+        ("begin write refused end write ok", (5, True, 3)),
+        ("write begin end ok", (4, True, 2)),
+        ("begin end write ok", (1, False, 0)),  # no client tried meanwhile
         ("begin write fail end write fail", None),
         ("begin write ok", None),
     ],
@@ -282,6 +284,11 @@ def test_writes_have_stopped_from_the_first_attempt_in_vain_until_one_is_served(
         if word in ("begin", "end"):
             action = {"process": "nemesis", "f": "partition", "fault": "f1", "value": {"action": word}}
             events += [action | {"type": "invoke"}, action | {"type": "ok"}]
+        elif word == "mismatch":
+            cas = {"process": 1, "f": "cas", "key": "r1", "value": [1, 2]}
+            events += [cas | {"type": "invoke"}, cas | {"type": "fail", "error": "mismatch"}]
+        elif word == "refused":
+            events.append(events[-1] | {"type": "fail", "error": "read-only", "refused": True})
         elif word == "delete":
             events += [
                 {"process": 1, "type": type, "f": "write", "key": "r1", "value": None} for type in ("invoke", "ok")

@@ -72,6 +72,8 @@ class Case:
     """Whether each node accepts additions alone, and serves reads from its own copy."""
     reconnect_s: float = 0
     """How long a connection takes after a restart. The clients then have a shorter timeout, as in a search."""
+    has_episodes: bool = False
+    """Whether each fault is an episode that waits for a failover."""
 
     @property
     def roles(self):

@@ -11,6 +11,7 @@ import msgspec
 
 from raftstorm.checkers.history import History
 from raftstorm.harness import plugins
+from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.nemesis.commands import load_kinds
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -55,6 +56,8 @@ def run_case(case, system_class=System, *, explain=False, **options):
 
 def _plan(case, system, schedule, options):
     condition = "begin_when = {all_nodes = true, writes = 2, timeout = 5}\n" if case.waits else ""
+    if case.has_episodes:
+        condition += 'episode = "failover"\nend_when = {writes = 2, new_leader = true, timeout = 2}\n'
     table = '[[fault]]\nat = {0.at_s}\nfor = {0.for_s}\nkind = "{0.kind}"\nnodes = ["{0.node}"]\n'
     pause = f"[[load]]\nat = {case.faults[0].at_s + 0.9}\nper_second = 0\n" if case.pauses_load else ""
     schedule.write_text("".join(table.format(fault) + condition for fault in case.faults) + pause)
@@ -94,8 +97,10 @@ async def _record(case, plan, world, folder):
     @contextmanager
     def phase(name, seconds=None):
         phases.append({"name": name, "begin": world.now()})
-        yield
-        phases[-1]["end"] = world.now()
+        try:
+            yield
+        finally:
+            phases[-1]["end"] = world.now()
 
     nodes = [Node(name, name, PORT, f"{name}:7000", NoControl()) for name in case.roles]
     monitor = Monitor(world, system, nodes, polls.append, wall_base_ns=0, topology=plan.topology)
@@ -108,7 +113,11 @@ async def _record(case, plan, world, folder):
     coordinator = Coordinator(plan, Environment(world, system, nodes, capabilities), monitor, recorder, phase)
     if case.interrupted_s is not None:
         world.call_at(world.now() + round(case.interrupted_s * 1e9), coordinator.stop)
-    await coordinator.run()
+    trouble = None
+    try:
+        await coordinator.run()
+    except RaftstormError as error:
+        trouble = str(error)
     folder.history_path.write_bytes(b"".join(recorder.lines))
     folder.status_path.write_bytes(b"".join(polls))
     run = {
@@ -121,5 +130,6 @@ async def _record(case, plan, world, folder):
         "interrupted": coordinator.interrupted,
         "run_seconds": world.now() / 1e9,
         "evidence": {},
+        "trouble": trouble,
     }
     return msgspec.json.decode(msgspec.json.encode(run))

@@ -14,6 +14,7 @@ from raftstorm.harness.plugins.session import Sets
 from raftstorm.harness.plugins.system import Definite, Refused
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.views.summary import summary
+from tests.harness.run.generated import dimensions
 from tests.harness.run.generated.cases import WORK_LIMIT_S, Case, Fault, Misbehaviour, draw
 from tests.harness.run.generated.oracle import mistake
 from tests.harness.run.generated.running import run_case
@@ -34,6 +35,13 @@ READ_ONLY = Misbehaviour("fail", ("write", "cas"), None, "all", 0, "never")
 )
 def test_generated_cases(seeds):
     assert [(case, text) for case in map(draw, seeds) if (text := mistake(case, run_case(case)))] == []
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("dimension", dimensions.DIMENSIONS)
+@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 40), marks=pytest.mark.slow)], ids=["few", "all"])
+def test_further_dimensions(dimension, seeds):
+    assert [text for seed in seeds if (text := dimensions.mistake(dimension, seed))] == []
 
 
 def gaps(verdict):
@@ -111,11 +119,24 @@ def system_whose_writes(raise_error):
 
 
 @pytest.mark.heavy
-def test_a_refusal_is_an_answer():
+def test_only_an_operation_of_the_user_may_be_refused_for_good(monkeypatch):
     def refuse(system):
         raise Refused("sold-out")
 
-    assert run_case(HEALTHY, system_whose_writes(refuse), time_limit=30).verdict["verdict"] == "valid"
+    assert run_case(HEALTHY, system_whose_writes(refuse)).verdict["verdict"] == "invalid"
+    monkeypatch.setattr(plugins, "built_in", lambda kind: set())
+    verdict = run_case(HEALTHY, system_whose_writes(refuse), time_limit=30).verdict
+    assert verdict["verdict"] == "valid"
+    assert "write took effect after the last fault" in gaps(verdict)["refused-operations"]
+    assert "worked again" not in str(verdict["tested"])
+
+
+@pytest.mark.heavy
+def test_a_short_fault_that_is_no_longer_tolerated_gets_a_warning():
+    faults = (Fault("kill", "n1", 4, 2), Fault("kill", "n2", 30, 6))
+    verdict = run_case(Case(1, "primary", ("register",), faults), dimensions.Rejoining, time_limit=38).verdict
+    assert verdict["verdict"] == "valid"
+    assert "for 6 s while only n2 was away, from the kill fault at 30." in gaps(verdict)["lost-tolerance"]
 
 
 @pytest.mark.heavy
