@@ -75,7 +75,8 @@ class WriteEvidence:
         self._has_plain_writes = False
 
     def shows_service(self, invoke: Event, completion: Event | None) -> bool:
-        self._has_plain_writes |= invoke.f in BLIND_WRITES or invoke.f == "txn"
+        is_delete = (invoke.f, invoke.value) == ("write", None)
+        self._has_plain_writes |= (invoke.f in BLIND_WRITES and not is_delete) or invoke.f == "txn"
         if not self._has_plain_writes:  # conditional updates, such as orders of a sold-out item, can show no more
             return is_answer(completion)
         if completion is None or classify(completion) is not ResponseClass.TOOK_EFFECT:
@@ -83,7 +84,7 @@ class WriteEvidence:
         # Deleting a missing key, finding a queue empty or testing a condition may succeed while nothing can be stored.
         if invoke.f == "txn":
             return bool(written_keys(invoke))
-        return (invoke.f, invoke.value) != ("write", None) and (invoke.f, completion.value) != ("dequeue", None)
+        return not is_delete and (invoke.f, completion.value) != ("dequeue", None)
 
 
 def served_writes(operations: Iterable[Operation]) -> list[Operation]:
