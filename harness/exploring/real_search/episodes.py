@@ -20,7 +20,7 @@ from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.harness.exploring.real_search.reach import Cell
+from raftstorm.harness.exploring.real_search.reach import SLOW_FAILOVER, Cell
 from raftstorm.harness.exploring.real_search.run_context import (
     ARMING_S,
     RunContext,
@@ -250,7 +250,7 @@ def _rows_of_kinds(context: RunContext) -> Iterator[Row]:
 def _rows_of_role(role: Role) -> Iterator[Row]:
     rows = [row for row in TABLE if role.has(row.needs)]
     if role.has(Has.LEADER) and not role.has(POLLED_LEADER):  # compositions.py has the failovers that polls can follow
-        rows.append(Row(FAILOVER, "take the leader away", _slow_failover))
+        rows.append(Row(FAILOVER, SLOW_FAILOVER, _slow_failover))
     for row in rows:
         yield row._replace(name=row.name if role.has(Has.CLIENTS) else f"{row.name} ({role.name})", role=role)
 

@@ -18,7 +18,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.cluster.fault_intervals import FORCED
+from raftstorm.checkers.cluster.fault_intervals import FORCED, injected_faults
 from raftstorm.checkers.cluster.node_timelines import NodeTimeline
 from raftstorm.checkers.cluster.responses import Stalls, is_write, served_writes
 from raftstorm.checkers.cluster.tolerance import LEADER_VARIANTS
@@ -26,6 +26,7 @@ from raftstorm.checkers.coverage.fault_coverage import Impossible, impossible_fa
 from raftstorm.checkers.crash_points import crash_point_of
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import OUTAGES
+from raftstorm.checkers.invariants.failover_time import measure_failovers
 from raftstorm.checkers.invariants.outages import NS, Gap
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.harness.exploring.real_search.avoidance import blamed_labels_of
@@ -48,6 +49,8 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import Failover, convert
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings
 
+SLOW_FAILOVER: Final = "take the leader away"
+"""The episode that waits longer for a failover than the survey does."""
 MOSTLY_STALLED: Final = 0.8
 
 
@@ -239,6 +242,20 @@ def measure(
         **_event_fields(folder, run, faults, elections, main),
         **_fault_fields(run, faults),
     )
+
+
+def measure_early(folder: RunFolder) -> Reach | None:
+    """Returns the timing of a run in progress, once it has shown a failover, or a fault without any leader."""
+    history, statuses = folder.history(), folder.statuses()
+    run = RunModel.of(history, None, folder.run(), statuses, {})
+    rows = measure_failovers(history.operations, injected_faults(history.nemesis), statuses)
+    failovers, followers = convert(rows, list[Failover]), _followers(run)
+    faults = [fault for fault in run.faults if fault.effective]
+    if not (_undisturbed_failovers_s(failovers) if followers else any(fault.lifted for fault in faults)):
+        return None
+    main = Gap(history.events[0].time, history.events[-1].time)
+    timing = _timing_fields(_Throughput(run, main), failovers, faults, main)
+    return Reach(seconds=_seconds(main.length), followers=followers, **timing)
 
 
 def _timing_fields(

@@ -3,8 +3,8 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from functools import cached_property
 from itertools import permutations, product
 from math import inf
@@ -116,8 +116,8 @@ class RunContext:
     """The pairs of roles in which the first has been seen to call the second."""
     impossible: frozenset[Impossible] = frozenset()
     focus: Role | None = None
-    fixed_leaders: frozenset[str] = frozenset()
-    """The places (`place`) in which the survey has seen no failover."""
+    waited_in_vain_s: Mapping[str, float] = field(default_factory=dict)
+    """For each `place` in which the survey has seen no failover, the longest wait for one."""
 
     @cached_property
     def roles(self) -> dict[str, Role]:
@@ -181,7 +181,7 @@ class RunContext:
         No poll sees the leader of a role without clients, so the fault then lasts until writes are served again."""
         if self.role.has(Has.CLIENTS):
             return [self.timing.failed_over]
-        if self.place in self.fixed_leaders:
+        if self.waited_in_vain_s.get(self.place, 0) >= timeout_s / 2:
             return [self.timing.outage_s]
         return [self.timing.outage_s, replace(self.timing.served, timeout_s=timeout_s)]
 

@@ -133,6 +133,7 @@ class NextRun:
     def _pending_survey(self, context: RunContext, running: Sequence[RealTrial] = ()) -> list[Episode]:
         results = SurveyResults(self.finished)
         planned = {episode.name for trial in running for episode in trial.episodes}
+        planned |= {cell.episode for trial in running for cell in trial.leaderless_cells}
         episodes = [row.episode(context) for row in survey_rows(context) if row.cell and results.is_pending(row.cell)]
         limit_s = self.space.options.get("time-limit") or max(LENGTH_S)
         return [episode for episode in episodes if episode.name not in planned and episode.fits(limit_s)]
@@ -168,7 +169,7 @@ class NextRun:
             rng,
             connections=frozenset(pair for run in runs for pair in run.connections),
             impossible=frozenset(each for run in runs for each in run.impossible),
-            fixed_leaders=SurveyResults(self.finished).fixed_leaders(),
+            waited_in_vain_s=SurveyResults(self.finished).waits_for_fixed_leaders(),
         )
 
     def _create_planner(self, context: RunContext, changed_parameters: frozenset[str]) -> tuple[RunContext, Planner]:

@@ -42,6 +42,7 @@ class RealStrategy:
         self._reducer = reducer
         self._outcomes = list(finished)
         self._running: dict[int, RealTrial] = {}
+        self._runner: RealTrials | None = None
         self._has_started = False
         self._is_out_of_runs = False  # whether `_trials` last ended for lack of time or of seeds
 
@@ -53,7 +54,7 @@ class RealStrategy:
         tick: Callable[[], object],
     ) -> Iterator[tuple[RealTrial, Outcome]]:
         """Runs a trial for each pair of a run number and a seed, until `should_stop` returns True or the time is up."""
-        runs = iter(runs)
+        runs, self._runner = iter(runs), runner
         while True:
             for trial, outcome in runner.run(self._trials(runs, should_stop), tick):
                 self._outcomes.append(outcome)
@@ -105,10 +106,12 @@ class RealStrategy:
         services = self._discovered_services()
         if services and list(services) != list(self._space.plan.experiment.services):  # they were guessed wrongly
             self._space, _ = read_space({**self._space.options, "services": services})
+        is_first_running = any(trial.is_first for trial in self._running.values())
+        early = self._runner.early_outcome if self._runner and is_first_running else None
         return NextRun(
             space=self._space,
             number=number,
-            finished=self._outcomes,
+            finished=[early, *self._outcomes] if early else self._outcomes,
             running=list(self._running.values()),
             avoided=frozenset(avoided_by(self._outcomes, self._reductions, self._space)),
             overhead_s=self._overhead_s(),

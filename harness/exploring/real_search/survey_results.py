@@ -11,7 +11,7 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring.bug_entries import numbered_bugs
 from raftstorm.harness.exploring.bugs import Bug
-from raftstorm.harness.exploring.real_search.reach import Cell, Played
+from raftstorm.harness.exploring.real_search.reach import SLOW_FAILOVER, Cell, Played
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.views.survey_table import THE_LEADER, CellResult, FailureReference, SurveyTable
@@ -51,13 +51,17 @@ class SurveyResults:
         has_result = any(attempt.played.outage or attempt.has_failed for attempt in attempts)
         return cell.is_required and not has_result and len(attempts) < MAX_ATTEMPTS
 
-    def fixed_leaders(self) -> frozenset[str]:
-        """Returns the roles that stored no write without their leader, whether it was isolated, killed or paused."""
-        stopped = defaultdict(list)
-        for cell in {cell for _, reach in self._runs for cell in reach.cells if cell.target == THE_LEADER}:
-            outages = (attempt.played.outage for attempt in self._attempts[cell.key])
-            stopped[cell.role] += [outage.is_for_whole_fault for outage in outages if outage]
-        return frozenset(role for role, results in stopped.items() if len(results) > 1 and all(results))
+    def waits_for_fixed_leaders(self) -> dict[str, float]:
+        """Returns the roles that have never stored a write without their leader, with the longest wait for one."""
+        played = [episode for _, reach in self._runs for episode in reach.episodes]
+        cells = {cell for _, reach in self._runs for cell in reach.cells if cell.target == THE_LEADER}
+        waits_s = {}
+        for role in {cell.role for cell in cells}:
+            names = {f"{SLOW_FAILOVER} ({role})", *(cell.episode for cell in cells if cell.role == role)}
+            outages = [each.outage for each in played if each.name in names and each.outage]
+            if len(outages) > 1 and all(outage.is_for_whole_fault for outage in outages):
+                waits_s[role] = max(outage.seconds - outage.after_fault_s for outage in outages)
+        return waits_s
 
     def table(self, bugs: Mapping[int, Bug]) -> SurveyTable:
         """`bugs` are the search's failures by number."""

@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.batch.machine_load import (
@@ -29,6 +30,7 @@ from raftstorm.harness.execution.batch.machine_load import (
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor
 from raftstorm.harness.execution.replay.planning import SCHEDULE
+from raftstorm.harness.exploring.real_search.reach import measure_early
 from raftstorm.harness.exploring.real_search.summary import describe_run
 from raftstorm.harness.exploring.real_search.timing import calibration_failure, observed
 from raftstorm.harness.exploring.real_search.worker import (
@@ -45,6 +47,7 @@ from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.results.analysis.triggers import narrowest
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
 MAX_FAILED_STARTS: Final = 3
@@ -55,6 +58,7 @@ MEASUREMENT_S: Final = 6.0
 MAX_ADDED_JOBS: Final = 2
 """A CPU measurement of MEASUREMENT_S adds at most this many jobs, because it may have seen only quiet episodes, and
 leaves out the cost of starting clusters."""
+LOOK_INTERVAL_S: Final = 2.0
 MAIN: Final = "main"
 OVERTIME_S: Final = (60.0, 180.0)
 """This long after the time limit, the runs that are still going are stopped and checked, and then aborted. Such a run
@@ -116,6 +120,9 @@ class RealTrials:
     ) -> None:
         self.tested: Mapping[str, Any] | None = None
         """The version of the system that the latest run recorded."""
+        self.early_outcome: Outcome | None = None
+        """The timing of the first run, as soon as that is known. Other runs need not wait for the rest."""
+        self._next_look_s = 0.0
         self._store = store
         self._progress = progress
         self._executor = executor
@@ -188,6 +195,7 @@ class RealTrials:
     def _poll(self, tick: Callable[[], object]) -> None:
         if self._mailbox is not None:
             self._read_statuses(self._mailbox)
+            self._look_at_calibration()
             if self._progress.interrupted() and not self._signals:
                 self.stop()
             self._set_concurrency()
@@ -196,6 +204,16 @@ class RealTrials:
         for number in self._running:
             self._concurrency_samples.setdefault(number, []).append(len(self._running))
         tick()
+
+    def _look_at_calibration(self) -> None:
+        now_s = self._progress.now_s()
+        first = next((trial for trial in self._running.values() if trial.is_first and trial.calibrates), None)
+        if first is None or self.early_outcome or self._phases.get(first.number) != MAIN or now_s < self._next_look_s:
+            return
+        self._next_look_s = now_s + LOOK_INTERVAL_S
+        with suppress(StoreError, HistoryError):
+            if reach := measure_early(RunFolder(Path(first.experiment.results, str(first.experiment.name)))):
+                self.early_outcome = first.outcome(verdict=Verdict.UNKNOWN, reach=reach)
 
     def _handle_result(self, trial: RealTrial, result: TrialResult) -> None:
         del self._running[trial.number]
@@ -249,12 +267,14 @@ class RealTrials:
     def _set_concurrency(self) -> None:
         """Allows `jobs` runs, plus those being checked.
 
-        A calibration runs alone, since later plans depend on it. Any first run starts alone, since it builds images."""
+        A calibration runs alone until it has the timing for later plans. Any first run starts alone to build images."""
         # The first run's successor waits for its result, which shows whether another run fits into the time.
         checking = sum(
             self._phases.get(each.number) == CHECKING for each in self._running.values() if not each.is_first
         )
-        is_calibrating = any(trial.calibrates for trial in self._running.values())
+        is_calibrating = any(
+            trial.calibrates and not (trial.is_first and self.early_outcome) for trial in self._running.values()
+        )
         is_starting = any(
             trial.is_first and trial.number not in self._last_in_main_s for trial in self._running.values()
         )

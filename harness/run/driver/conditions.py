@@ -38,6 +38,8 @@ FINAL_LOAD_S: Final = 1.0
 """How long the clients continue after the last entry, once the cluster serves."""
 MAX_EXTRA_LOAD_S: Final = 15.0
 """They continue for up to this much longer if the run has too few operations to be valid."""
+DELAY: Final = "delay_s"
+LOWER_LATENCY_SHARE: Final = 0.25
 
 Claims = set[tuple[str, str]]
 """Who claims to lead, as pairs of a replication group and a node."""
@@ -166,6 +168,8 @@ class ConditionalSchedule:
         self._tolerates, self._is_simulated = tolerates, is_simulated
         self.is_holding = self._is_over = False
         self._begins: dict[str, Begin] = {}
+        self._successors: dict[str, str] = {}
+        """The ids of the faults that have taken the place of scheduled ones."""
         self._evidence = WriteEvidence()
         self._world, self._monitor, self._put, self._recovers = world, monitor, put, recovers
         self._has_background_work = has_background_work
@@ -197,6 +201,8 @@ class ConditionalSchedule:
     async def _play_command(self, command: Command, condition: Condition | None) -> None:
         if isinstance(command, Load) and self._has_background_work:
             await self._require_recovery()  # a burst would pile up behind a worker that is starting or stuck
+        if isinstance(command, End):
+            command = replace(command, fault=self._successors.get(command.fault, command.fault))
         if condition is None:
             self._send(command)
         elif isinstance(command, Begin):
@@ -217,8 +223,27 @@ class ConditionalSchedule:
             # The cluster may be down although no fault is active. One more fault would only prolong the outage.
             await self._require_recovery()
             await self._wait_for(SERVING)
+        elif timed_out and condition.all_nodes and await self._lower_latency(condition):
+            await self._wait_to_begin(condition)
         elif condition.all_nodes:
             await self._require_recovery()
+
+    async def _lower_latency(self, ready: Condition) -> bool:
+        """Lowers the latency under which a search's episodes run, and the next time ends it, if it stops writes."""
+        slow = [self._begins[fault] for fault in self._faults.active if fault in self._begins]
+        is_starved = self._since_change.writes.total() < ready.writes
+        if self._tolerates is None or len(slow) != 1 or not is_starved or DELAY not in (details := slow[0].exact or {}):
+            return False
+        if self._faults.is_any_changing(self._world.now()):
+            return False
+        fault = slow[0].fault
+        self._send(End(fault))
+        await self._wait_until_settled()
+        if fault not in self._successors.values():
+            self._successors[fault] = f"{fault}-2"
+            lower = {**details, DELAY: round(details[DELAY] * LOWER_LATENCY_SHARE, 3)}
+            await self._begin(replace(slow[0], fault=self._successors[fault], exact=lower))
+        return True
 
     async def _require_recovery(self) -> None:
         """Waits for the nodes that do not serve, unless a fault excuses them. Raises _NodeStuck."""

@@ -6,6 +6,7 @@ import pytest
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, compile_episodes
 from raftstorm.harness.nemesis.commands import End
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.plugins.workload import WorkloadOptions
@@ -131,3 +132,39 @@ def test_an_outage_lasts_until_a_slow_stop_is_over_but_not_for_a_fault_that_may_
 
     world.run(main())
     assert round(sent_s[End]) == expected_s
+
+
+@pytest.mark.parametrize(("bearable_s", "delays_s"), [(0.04, [0.04]), (0.01, [0.04, 0.01]), (0, [0.04, 0.01])])
+def test_a_search_lowers_latency_that_stops_writes_before_its_next_episode(bearable_s, delays_s):
+    world, active, delays, at_kill = VirtualWorld(0), {}, [], []
+
+    def record(**fields):
+        for type in (EventType.INVOKE, EventType.OK):
+            player.observe(Event(index=0, time=world.now(), type=type, **fields))
+
+    def put(command):
+        if isinstance(command, End):
+            active.pop(command.fault, None)
+        elif command.exact:
+            active[command.fault] = command.exact["delay_s"]
+            delays.append(command.exact["delay_s"])
+        else:
+            at_kill.append(sum(active.values()))
+        action = "end" if isinstance(command, End) else "begin"
+        record(process=NEMESIS, f="any", fault=command.fault, value={"action": action}, effects=["any"])
+
+    leadership = SimpleNamespace(group_statuses=dict, several_leaders=False)
+    monitor = SimpleNamespace(view=dict, leadership=leadership, is_ready=lambda: True)
+    player = ConditionalSchedule(world, monitor, put, tolerates=object())
+    episodes, latency = [Episode("", "kill", [Fault("kill", "one")])], Fault("packets", details={"delay_s": 0.04})
+    script = compile_episodes(episodes, Condition(2, all_nodes=True, timeout_s=3), 60, throughout=latency)
+
+    async def main():
+        playing = world.spawn(player.play(script.commands()), name="schedule")
+        while not playing.done():
+            await world.sleep(0.5)
+            if sum(active.values()) <= bearable_s:
+                record(process=0, f="write", value=1, node="n2")
+
+    world.run(main())
+    assert (delays, at_kill, active) == (delays_s, [bearable_s], {})

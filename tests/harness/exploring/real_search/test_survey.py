@@ -31,6 +31,7 @@ from raftstorm.harness.exploring.trial import Finding, Outcome, Suspect
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.plugins.topology import Topology, TopologyNode
+from raftstorm.results.views.survey_table import THE_LEADER
 from tests.harness.exploring.real_search.contexts import TIMING, Overridden, application, cluster
 from tests.harness.exploring.real_search.fake_cluster import FakeRun, search
 
@@ -246,3 +247,14 @@ def test_the_terminal_the_page_and_the_json_have_the_table_and_say_that_it_is_in
     page = render_search_page(store)
     assert "<db>" not in page
     assert page.index("The survey is incomplete") < page.index("api to &lt;db&gt;") < page.index("What was tried")
+
+
+@pytest.mark.parametrize(("pause", "waits_s"), [(WriteOutage(16, True, 1), {"pg": 15}), (WriteOutage(4, False), {})])
+def test_a_leader_is_fixed_if_no_fault_has_shown_a_failover(pause, waits_s):
+    outages = {"kill": WriteOutage(30, True, 15), "pause": pause}
+    cells = tuple(Cell("pg", name, name, target=THE_LEADER) for name in outages)
+    played = tuple(Played("", name, 30, True, outage=outage) for name, outage in outages.items())
+    reach = Reach(seconds=60, cells=cells, episodes=played)
+    results = SurveyResults([Outcome(number=0, seed=1, choices={}, verdict=Verdict.VALID, reach=reach)])
+    assert results.waits_for_fixed_leaders() == waits_s
+    assert results.table({}).cells[0].shown.text == "whole fault + 15.0 s"

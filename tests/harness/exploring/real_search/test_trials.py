@@ -75,6 +75,16 @@ def test_a_calibration_runs_alone_and_the_other_runs_fill_the_jobs(tmp_path):
     assert workers.lines == [f"run {number}: set, no faults\n  valid" for number in range(4)]
 
 
+@pytest.mark.parametrize(("reach", "running"), [(None, [0]), (Reach(seconds=3, failovers_s=(1.0,)), [0, 1])])
+def test_other_runs_start_once_the_first_has_measured_a_failover(tmp_path, monkeypatch, reach, running):
+    monkeypatch.setattr(real_trials, "measure_early", lambda folder: reach)
+    workers = Workers(tmp_path, jobs=2)
+    (tmp_path / "0").write_bytes(msgspec.json.encode(TrialStatus("main")))
+    workers.before_end = lambda: "wait" if len(workers.seen) < 2 else None
+    workers.run(trial(0, calibrates=True, is_first=True), trial(1))
+    assert workers.seen[:2] == [[0], running]
+
+
 @pytest.mark.parametrize(("jobs", "measures", "most"), [(None, True, 3), (None, False, 1), (2, True, 2)])
 def test_the_jobs_follow_the_measured_cpu_use_unless_they_are_given(tmp_path, monkeypatch, jobs, measures, most):
     monkeypatch.setattr(real_trials, "affordable_jobs", lambda *_, **__: 9)
