@@ -7,6 +7,7 @@ from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Pr
 from raftstorm.harness.shell.server import start_server
 from raftstorm.harness.systems.custom.client import Client, CommandFailed
 from raftstorm.harness.systems.custom.program_client import ProgramClient
+from raftstorm.harness.systems.custom.service import ServiceSystem
 from raftstorm.harness.systems.custom.system import ClientSystem
 from raftstorm.workloads.custom import check, operation
 
@@ -22,6 +23,7 @@ __all__ = [
     "ProgramClient",
     "Refused",
     "Response",
+    "ServiceSystem",
     "Status",
     "check",
     "fault",

@@ -23,11 +23,14 @@ import paramiko
 from docker.types import Mount
 
 from raftstorm.harness.backends.control.ssh_keys import generate, private_text, public_text
+from raftstorm.harness.backends.docker import fuse_check
 from raftstorm.harness.backends.docker.engine import OWNER_LABEL, RUN_LABEL, connect
 from raftstorm.harness.backends.owner_process import owner
 
 _DISKS = ("/var/lib/raftstorm", "/home")
+_WITH_FUSE = {"cap_add": ["NET_ADMIN", "SYS_ADMIN"], "devices": ["/dev/fuse"], "security_opt": ["apparmor=unconfined"]}
 _INSPECTIONS = {
+    "mounts": "cat /proc/mounts",
     "clock": "date +%s.%N",
     "files": f"(find / -xdev -maxdepth 3; find /root /tmp /run /dev/shm {' '.join(_DISKS)}) | grep -v /sudo | sort -u",
     "rules": 'for table in filter nat mangle raw security; do iptables -t $table -S | sed "s/^/$table /"; done',
@@ -200,7 +203,7 @@ def _machine(
         labels=labels,
         environment={"HOST_KEY": private_text(host_key), "CLIENT_KEY": public_text(client_key)},
         ports={"22/tcp": ("127.0.0.1", None), "8000/tcp": ("127.0.0.1", None)},
-        cap_add=["NET_ADMIN"],
+        **({"cap_add": ["NET_ADMIN"]} if fuse_check.is_missing() else _WITH_FUSE),
         sysctls=dict(settings),
         network=network,
         # Volumes, because some image storage drivers make reading a file a thousand times slower.

@@ -24,6 +24,7 @@ IO_BOUND: Final = (
     "tests/end_to_end/conformance/test_backends.py",
     "tests/end_to_end/cleanup/test_killed.py",
     "tests/end_to_end/test_runs_on_hosts.py",
+    "tests/end_to_end/server_processes/test_contract.py",
     "tests/harness/nemesis/test_packets_on_docker.py",
     "tests/end_to_end/test_remote_engine.py",
     "tests/harness/nemesis/test_disks_on_nodes.py",

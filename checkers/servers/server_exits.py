@@ -53,6 +53,8 @@ UNRESPONSIVE: Final = "unresponsive"
 """The evidence key of a server whose process runs, but does not respond."""
 MAX_FAILED_STARTS: Final = 10
 """A healing that the end of the run cut short has failed if a server has exited at this many starts."""
+SUPERVISED: Final = "supervisor_restart_s"
+"""The evidence key of a server that was running again this long after a kill, although the run had not started it."""
 UNHANDLED: Final = "unhandled"
 """The evidence key of a service whose main process has no handler for its stop signal."""
 MAKES_SERVERS_QUIT: Final = frozenset({Effect.IMPAIRS_DISK, Effect.DAMAGES_FILES, Effect.CHANGES_MEMBERSHIP})
@@ -299,6 +301,7 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
         starts = Counter(each.node for each in exits if period.covers(each) and not period.caused(each))
         period.stayed_down |= period.end is None and max(starts.values(), default=0) >= MAX_FAILED_STARTS
     warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
+    warnings |= _supervisor_warning(events)
     anomalies, unknown_reason = [], None
     for exited, log, lines_before in _split_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
         causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
@@ -322,6 +325,14 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
         operations=len(exits),
         details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
     )
+
+
+def _supervisor_warning(nemesis: Iterable[Event]) -> dict[str, str]:
+    for event in nemesis:
+        for node, evidence in evidence_with(event, SUPERVISED).items():
+            text = f"A supervisor restarted {node} within {evidence[SUPERVISED]} s, which ended the {event.f} fault."
+            return {SUPERVISED: f"{text} To test longer outages, turn its automatic restarts off."}
+    return {}
 
 
 def _forced_stop_warnings(nemesis: Iterable[Event]) -> dict[str, str]:

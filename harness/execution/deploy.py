@@ -15,14 +15,18 @@ from dataclasses import dataclass, replace
 from threading import Event
 from typing import Any, Final
 
+import msgspec
+
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun, StartFailed, WrongGuess
+from raftstorm.harness.backends.uncancellable_tasks import gather_all
+from raftstorm.harness.errors import BadInput, CannotRun, StartFailed, WrongGuess
 from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.execution.crash_points import recording_crash_points
 from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
 from raftstorm.harness.execution.log_collection import collect_logs
-from raftstorm.harness.plugins.backend import Cluster, ClusterSpec
+from raftstorm.harness.on_nodes.server_processes import DEPLOYED
+from raftstorm.harness.plugins.backend import Cluster, ClusterSpec, Limitation
 from raftstorm.harness.plugins.fault import any_declares
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import (
@@ -35,10 +39,19 @@ from raftstorm.harness.plugins.system import (
 )
 from raftstorm.harness.run.config import server_binary
 from raftstorm.harness.run.config.plan import Plan, optional_capabilities
-from raftstorm.harness.run.config.plugin_selection import ALL, resolve_faults
+from raftstorm.harness.run.config.plugin_selection import ALL, USUAL, resolve_faults
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.disk_faults import excusing_unsupported_calls
-from raftstorm.harness.shell.server import node_pid, read_exits, run_after_start
+from raftstorm.harness.shell.server import (
+    is_still_running,
+    node_pid,
+    read_exits,
+    run_after_start,
+    run_checked,
+    start_and_adopt,
+    state_file,
+    why_clock_is_fixed,
+)
 from raftstorm.results.storage.store import RunFolder
 
 Phase = Callable[[str], AbstractContextManager[None]]
@@ -104,7 +117,7 @@ class FirstStart:
             await self._system.setup_cluster(clients)
             self._setup_done.set()
         await self._setup_done.wait()
-        if pid is not None and pid == await node_pid(self._system, node):  # the server may have exited in the meantime
+        if pid is not None and await is_still_running(self._system, node, pid):
             await run_after_start(self._system, node, pid)
 
     async def finish(self, nodes: Sequence[Node]) -> None:
@@ -140,6 +153,9 @@ async def deploy_cluster(deployment: Deployment, system: System) -> AsyncIterato
             deployment.correction = correction
             cluster = await stack.enter_async_context(_deploy(deployment, system))
         deployment.plan = settled_plan(deployment.plan)
+        if reason := next(filter(None, await gather_all([why_clock_is_fixed(node) for node in cluster.nodes])), None):
+            deployment.plan = _without_clock_faults(deployment.plan, reason)
+            deployment.display.echo(f"without clock faults: {reason}")
         if deployment.plan.faulty_disks:
             sync_delay_s = deployment.plan.experiment.sync_delay or 0.0
             await stack.enter_async_context(recording_crash_points(cluster.nodes, sync_delay_s, deployment.folder))
@@ -201,15 +217,38 @@ async def _install_and_start(plan: Plan, system: System, nodes: Sequence[Node]) 
     elif plan.server is not None:
         await server_binary.upload(plan.server, nodes, system)
     if not plan.backend.provides_servers:
+        marks = [
+            run_checked(node, "read the uptime", f"cat /proc/uptime > {state_file(node, DEPLOYED)}") for node in nodes
+        ]
+        await gather_all(marks)
         await system.install(nodes, plan.system_options)
-        await asyncio.gather(*(system.start(node) for node in nodes))
+        await gather_all([start_and_adopt(system, node) for node in nodes])  # the cleanup must not overtake a start
+
+
+def _fault_keyword(plan: Plan) -> str | None:
+    """Returns the keyword of `--nemesis` that selects the plan's faults, if one does."""
+    for keyword in (ALL, USUAL):
+        if plan.script is None and plan.experiment.nemesis == resolve_faults([keyword], plan.backend, plan.limitations):
+            return keyword
+    return None
+
+
+def _without_clock_faults(plan: Plan, reason: str) -> Plan:
+    """Raises BadInput if the user has asked for them."""
+    kinds = {name: kind for name, kind in plan.kinds.items() if kind.needs != "clocks"}
+    if len(kinds) < len(plan.kinds) and _fault_keyword(plan) is None:
+        raise BadInput(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
+    nemesis = tuple(name for name in plan.experiment.nemesis if name in kinds or name not in plan.kinds)
+    limitations = {**plan.limitations, "clocks": Limitation("This system", reason, here=True)}
+    experiment = msgspec.structs.replace(plan.experiment, nemesis=nemesis)
+    return replace(plan, experiment=experiment, kinds=kinds, limitations=limitations)
 
 
 def skipped_faults(plan: Plan) -> dict[str, list[str]]:
-    """Returns the fault kinds that `--nemesis all` skips because this machine does not support them, by reason."""
+    """Returns the kinds that the default faults or `--nemesis all` lack because of these machines, by reason."""
     skipped: dict[str, list[str]] = {}
-    if plan.experiment.nemesis == resolve_faults([ALL], plan.backend, plan.limitations):
-        for name in plugins.names("fault"):
+    if keyword := _fault_keyword(plan):
+        for name in resolve_faults([keyword], plan.backend, ()):
             limitation = plan.limitations.get(plugins.load("fault", name).needs)
             if limitation is not None and limitation.here:
                 skipped.setdefault(limitation.reason, []).append(name)

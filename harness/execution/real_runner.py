@@ -33,7 +33,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, ControlError, RaftstormError, ServerEnded, StartFailed
 from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.execution.client_paths import client_paths
-from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
+from raftstorm.harness.execution.deploy import Deployment, deploy_cluster, skipped_faults
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import (
     capture_client_log,
@@ -42,7 +42,7 @@ from raftstorm.harness.execution.log_collection import (
     collect_logs,
     logs_notice,
 )
-from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s
+from raftstorm.harness.execution.startup import complete_startup, require_formed, startup_timeout_s
 from raftstorm.harness.execution.tcpdump import PacketCapture
 from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
 from raftstorm.harness.live.online_checker_process import run_online_checker
@@ -298,6 +298,7 @@ class Runner:
                 wall_base_ns=world.wall_base_ns,
                 mono_base_ns=world.mono_base_ns,
                 engine=cluster.engine,
+                omitted_faults=skipped_faults(self._plan),
             )
             self._run_file.save_images(self._plan, cluster.images())
             with self._folder.status_path.open("ab", buffering=0) as status_file:
@@ -334,12 +335,13 @@ class Runner:
     # Step 2: wait until the cluster serves.
 
     async def _start_up(self, world: RealWorld, cluster: Cluster, monitor: Monitor, watcher: ExitWatcher) -> None:
-        """Raises StartFailed if the cluster does not serve. One that serves without some node is tested as it is."""
+        """Raises StartFailed if the cluster does not serve. One whose nodes disagree is tested as it is."""
         timeout_s = startup_timeout_s(self._system)
         with self._phase("waiting for a leader", timeout_s):
             await watcher.guard_startup(partial(wait_leader, world, monitor, timeout_s))
             problem = await complete_startup(world, self._system, cluster, monitor, watcher)
         if problem is not None:
+            require_formed(cluster, monitor, timeout_s)
             warning = f"the run begins although the cluster is not whole after {timeout_s:g} s: {problem}"
             log.warning("%s", warning)
             self._display.echo(f"warning: {warning}")

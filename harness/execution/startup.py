@@ -8,9 +8,10 @@ from __future__ import annotations
 from functools import partial
 from typing import Final
 
+from raftstorm.harness.errors import StartFailed
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.plugins.backend import Cluster
-from raftstorm.harness.plugins.system import System, traits
+from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
 from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.world import World
@@ -29,6 +30,21 @@ async def complete_startup(
     problem = await watcher.guard_startup(partial(wait_whole, world, monitor, startup_timeout_s(system)))
     await cluster.finish_startup()
     return problem
+
+
+def require_formed(cluster: Cluster, monitor: Monitor, timeout_s: float) -> None:
+    """Raises StartFailed if a node has not come up, since a verdict would only describe a mistake in the set-up.
+
+    A compose file may have services that stand by, so there it takes most of the nodes."""
+    statuses = monitor.view()
+    missing = [name for name, status in statuses.items() if status is None or status.role == UNAVAILABLE]
+    tolerated = len(statuses) // 2 if any(node.server for node in cluster.nodes) else 0
+    if len(missing) > tolerated:
+        raise StartFailed(
+            f"The cluster did not form within {timeout_s:g} s ({describe_nodes(monitor)}): see the log of "
+            f"{missing[0]}, and check that `peer_ports` lists the ports on which the nodes reach each other.",
+            "ready",
+        )
 
 
 async def wait_whole(world: World, monitor: Monitor, timeout_s: float) -> str | None:

@@ -34,6 +34,7 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
+from raftstorm.harness.nemesis.process import Kill, Terminate
 from raftstorm.harness.nemesis.targets import choose_leader, without_leader
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
 from raftstorm.harness.plugins.fault import (
@@ -46,7 +47,7 @@ from raftstorm.harness.plugins.fault import (
     declared_by,
     stage_of,
 )
-from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, PowerSemantics
+from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, NoticesSupervisors, PowerSemantics
 from raftstorm.harness.world import Cancelled, Task, World
 from raftstorm.harness.world.sync import Event, cancel_all
 
@@ -201,11 +202,15 @@ class FaultLifecycle:
         if self._end_requested.done():
             await self._keep_late_fault_active()
         sustaining = self._start_sustaining(self._injection)
+        watching = self._watch_for_supervisor()
         try:
             await self._end_requested
         except Cancelled:
             await cancel_all([sustaining] if sustaining is not None else [])
             raise
+        finally:
+            if watching is not None:
+                watching.cancel()
         if sustaining is not None:
             await sustaining
         await self.heal()
@@ -362,6 +367,18 @@ class FaultLifecycle:
         return not self._end_requested.done() and polls != MAX_TARGET_POLLS
 
     # 3. Sustaining
+
+    def _watch_for_supervisor(self) -> Task[None] | None:
+        """Ends a kill as soon as a supervisor has undone it, so that the history shows how long it really lasted."""
+        processes = self._context.capabilities.processes
+        if type(self._injection) not in (Kill, Terminate) or not isinstance(processes, NoticesSupervisors):
+            return None
+
+        async def watch() -> None:
+            if await processes.wait_for_supervisor(self.targets):
+                self.request_end()
+
+        return self._context.world.spawn(watch(), name=f"supervisor-{self.fault}")
 
     def _start_sustaining(self, injection: Injection) -> Task[None] | None:
         sustain = getattr(injection, "sustain", None)

@@ -7,6 +7,7 @@ import marshal
 from functools import cache
 from importlib.util import MAGIC_NUMBER
 from pathlib import Path
+from types import ModuleType
 from typing import Final
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
@@ -31,6 +32,16 @@ def archive(name: str) -> bytes:
             if path.startswith(f"{_FOLDER}/{name}/"):
                 zipped.writestr(ZipInfo(f"{path}c"), _bytecode(path, text), ZIP_DEFLATED)
     return packed.getvalue()
+
+
+@cache
+def script(main: ModuleType, *imported: ModuleType) -> str:
+    """Returns a program for `python -c` that runs a module, and includes the modules that it imports names from."""
+    lines = ["import sys"]
+    for module in imported:
+        lines.append(f"module = sys.modules[{module.__name__!r}] = type(sys)({module.__name__!r})")
+        lines.append(f"exec({Path(str(module.__file__)).read_text('utf-8')!r}, vars(module))")
+    return "\n".join([*lines, f"exec({Path(str(main.__file__)).read_text('utf-8')!r})"])
 
 
 def _bytecode(path: str, text: str) -> bytes:

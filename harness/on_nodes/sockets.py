@@ -11,6 +11,8 @@ from contextlib import suppress
 from ipaddress import IPv6Address, ip_address
 from typing import NamedTuple
 
+from raftstorm.harness.on_nodes.server_processes import run_processes
+
 ESTABLISHED, TIME_WAIT, UNCONNECTED, LISTEN = 1, 6, 7, 10
 
 
@@ -40,17 +42,12 @@ def list_sockets(run_directory: str, default_node: str = "") -> list[Socket]:
 
 def _socket_owners(run_directory: str, default_node: str) -> Iterator[tuple[str, str]]:
     """Yields the inode and the node of each open socket."""
-    tag = os.fsencode(f"RAFTSTORM_RUN={run_directory}")
-    for pid in filter(str.isdecimal, os.listdir("/proc")):
-        with suppress(OSError), open(f"/proc/{pid}/environ", "rb") as file:
-            entries = file.read().split(b"\0")
-            if tag not in entries:
-                continue
-            node = dict(os.fsdecode(entry).partition("=")[::2] for entry in entries).get("RAFTSTORM_NODE", default_node)
-            if node:
-                for descriptor in os.listdir(f"/proc/{pid}/fd"):
+    for process, name in run_processes(run_directory).items():
+        if node := name or default_node:
+            with suppress(OSError):
+                for descriptor in os.listdir(f"/proc/{process.pid}/fd"):
                     with suppress(OSError):
-                        target = os.readlink(f"/proc/{pid}/fd/{descriptor}")
+                        target = os.readlink(f"/proc/{process.pid}/fd/{descriptor}")
                         if target.startswith("socket:["):
                             yield target[8:-1], node
 

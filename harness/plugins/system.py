@@ -161,6 +161,17 @@ class Program(msgspec.Struct, frozen=True):
         return f"command -v {self.command}"
 
 
+class Service(msgspec.Struct, frozen=True):
+    """What a backend needs in order to prepare and reset a host's service. `ServiceSystem` describes the fields."""
+
+    stop_command: str
+    pid_file: str
+    pid_command: str
+    data_directory: str
+    log_file: str
+    log_command: str
+
+
 class System(Protocol):
     """The interface that every system under test implements. `Traits` lists the optional attributes."""
 
@@ -340,6 +351,8 @@ class Traits:
     """The backend of `--cluster auto`, if it should not depend on whether Docker is available."""
     client_only: bool = False
     """True if the system cannot install or start servers, so that they must come from a compose file."""
+    host_service: Service | None = None
+    """Set by `ServiceSystem`, whose servers the hosts' service manager runs."""
     client_service: str | None = None
     """The service of the compose file that is the client program."""
     isolation: str | None = None

@@ -1,4 +1,4 @@
-"""Resets the TCP connections between containers, or lets them die silently.
+"""Resets the TCP connections between nodes, or lets them die silently.
 
 A reset destroys the socket at the end that accepted the connection, so the other end receives a real RST. If the
 kernel cannot destroy sockets, each end's firewall sends a RST instead, which is slower and needs a working link. A
@@ -8,7 +8,7 @@ silent drop discards the packets of the existing connections at both ends, for t
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from pathlib import Path
 from typing import Final, NamedTuple
@@ -28,8 +28,6 @@ from raftstorm.harness.world.sync import gather
 CONNECTION_TIMEOUT_S: Final = 2.0
 """How long a fault waits for a connection to exist."""
 POLL_INTERVAL_S: Final = 0.05
-SILENT_CHAIN: Final = "raftstorm.silent-{fault}"
-"""The iptables chain of a silent drop. Healing removes chains by a prefix that this name lacks, so the drop stays."""
 _OUTPUT_CHAIN: Final = BuiltInChain("filter", "OUTPUT")
 _SYN_SENDER: Final = Path(syn_sender.__file__).read_text("utf-8")
 
@@ -56,9 +54,8 @@ class _End(NamedTuple):
         return f"-d {self.peer_host} -p tcp --sport {self.port} --dport {self.peer_port}"
 
 
-def _silence_command(fault: str, ends: Sequence[_End], mark: int) -> str:
+def _silence_command(chain: str, ends: Sequence[_End], mark: int) -> str:
     """A SYN marks a new connection that reuses the ports, and so exempts it, if the kernel has connection marks."""
-    chain = SILENT_CHAIN.format(fault=fault)
     drops = [f"{end.incoming} -j DROP" for end in ends]
     marks = [f"{match} --syn -j CONNMARK --set-mark {mark}" for end in ends for match in (end.incoming, end.outgoing)]
     with_marks = INPUT_CHAIN.restore_command(chain, [*marks, f"-m connmark --mark {mark} -j RETURN", *drops])
@@ -72,7 +69,20 @@ def _no_connection(links: Collection[Link]) -> Evidence:
 
 
 class ShellResets:
-    def __init__(self, world: World, nodes: Sequence[Node]) -> None:
+    """`chain_name` must avoid the prefix by which healing removes chains, so that a silent drop stays.
+
+    On machines that also run other programs, `ports` limits the faults to connections to the servers' ports."""
+
+    def __init__(
+        self,
+        world: World,
+        nodes: Sequence[Node],
+        *,
+        chain_name: Callable[[str], str] = "raftstorm.{}".format,
+        ports: Collection[int] = range(65536),
+    ) -> None:
+        self._chain_name = chain_name
+        self._ports = ports
         self._world = world
         self._nodes = by_name(nodes)
         self._addresses = {node.name: peer_host_and_port(node)[0] for node in nodes}
@@ -99,12 +109,12 @@ class ShellResets:
     async def silence(self, fault: str, links: Collection[Link]) -> Evidence:
         if not (connections := await self._wait_for_connections(links)):
             return _no_connection(links)
-        ends = self._ends(connections)
+        ends, chain = self._ends(connections), self._chain_name(f"silent-{fault}")
         self._silenced[fault] = [*ends]
         self._incomplete.add(fault)
         try:
             for name in ends:
-                await run(self._nodes[name], _silence_command(fault, ends[name], mark=len(self._silenced)))
+                await run(self._nodes[name], _silence_command(chain, ends[name], mark=len(self._silenced)))
         except FaultError as error:
             return evidence({}, [str(error)])
         self._incomplete.remove(fault)
@@ -116,7 +126,7 @@ class ShellResets:
             repetition.cancel()
         if fault not in self._silenced:
             return evidence({"resets": dict(self._resets.get(fault, {}))}, [])
-        chain = SILENT_CHAIN.format(fault=fault)
+        chain = self._chain_name(f"silent-{fault}")
         listing = f"{INPUT_CHAIN.iptables} -nvxL {chain}"
         try:
             if fault in self._incomplete:
@@ -163,7 +173,7 @@ class ShellResets:
             Connection(link, peer_port, port)
             for link in sorted(links)
             for peer_host, peer_port, port in sorted(sockets[link.target].accepted)
-            if peer_host == self._addresses[link.source]
+            if peer_host == self._addresses[link.source] and port in self._ports
         ]
 
     async def _reset(self, fault: str, connections: Sequence[Connection]) -> Counter[str]:
@@ -186,7 +196,7 @@ class ShellResets:
 
     async def _reject(self, fault: str, name: str, ends: Sequence[_End]) -> None:
         """Resets the peers' ends. It takes a single command, so that no rule stays if this is cancelled."""
-        node, chain = self._nodes[name], f"raftstorm.reset-{fault}"
+        node, chain = self._nodes[name], self._chain_name(f"reset-{fault}")
         rules = [f"{end.incoming} --tcp-flags SYN,RST NONE -j REJECT --reject-with tcp-reset" for end in ends]
         send = python_command(node, _SYN_SENDER, self._addresses[name], *(",".join(map(str, end)) for end in ends))
         reject = f"{INPUT_CHAIN.restore_command(chain, rules)} && {INPUT_CHAIN.jump(chain)} && {send}"

@@ -38,7 +38,7 @@ from raftstorm.harness.shell.execution import (
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import POLL_INTERVAL_S, STATUS_TIMEOUT_S, ShellProcesses, running_pid
 from raftstorm.harness.shell.process_state import GONE, UNTIL_GONE, signal
-from raftstorm.harness.shell.server import log_tail, node_pid, start_node
+from raftstorm.harness.shell.server import is_child_of_manager, log_tail, node_pid, service_command, start_node
 from raftstorm.harness.world import World
 
 REQUEST_TIMEOUT_S: Final = 30.0
@@ -78,6 +78,12 @@ _UNSEEN_SYNCS: Final = (
 
 ANY: Final = ("*",)
 """The glob patterns that match every file."""
+
+
+def sync_command(directory: str) -> str:
+    """Returns a command that makes all content durable. A file that a running server removes meanwhile is no error."""
+    sync = f"find {shlex.quote(directory)} -type f,d -exec sync {{}} + 2>&1"
+    return f"! LC_ALL=C {sync} | grep -v -e 'No such file' -e 'Stale file' >&2"
 
 
 async def wait_for_disk(node: Node) -> None:
@@ -171,9 +177,11 @@ class DiskCapability(NodeCapability):
             raise FaultError(message, Done.NOTHING, Obstacle.NOTHING_WRITTEN)
 
     async def _is_disk_used(self, node: Node) -> bool:
-        find_written = f"find {node.layout.data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
+        chooses_directory = node.server is not None or traits(self._system).host_service is not None
+        data = shlex.quote(node.layout.data)
+        find_written = f"find {data} -type f -newer {node.layout.state}/{SEEDED_MARKER} -print -quit; true"
         # The result is remembered, because `find` would block later while a trigger holds a call in that directory.
-        if node.server is None or node.name in self._in_use or await run(node, find_written):
+        if not chooses_directory or node.name in self._in_use or await run(node, find_written):
             self._in_use.add(node.name)
         return node.name in self._in_use
 
@@ -247,6 +255,7 @@ class ShellPower(DiskCapability):
     async def _cut(self, node: Node, after_effects: int | None, torn: Torn) -> Details:
         """Cuts one node's power: during a sync if `torn`, after `after_effects` disk calls, or else at once."""
         pid = await running_pid(self._system, node)
+        may_be_restarted = traits(self._system).host_service and await is_child_of_manager(node, pid)
         command = {"do": "cut", "pid": pid, "seed": self._seed(), "after": after_effects, "tear": torn}
         start_ns = self._world.now()
         outage = await self._request_cut(node, {**command, "within_s": OPERATION_WAIT_S})
@@ -254,6 +263,8 @@ class ShellPower(DiskCapability):
         state = await signal(node, pid, "KILL", UNTIL_GONE)
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
+        if may_be_restarted:  # no service manager does that on a machine without power
+            await run(node, service_command(node, "stop"), timeout_s=2 * REQUEST_TIMEOUT_S)
         if "call" in outage:
             outage["summary"] = f"the power failed just before a {outage['call']} call on {outage['path']}"
         if outage["lost_bytes"] or outage["names"]:

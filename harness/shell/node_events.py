@@ -25,6 +25,7 @@ from raftstorm.harness.shell.disk_faults import wait_for_call
 from raftstorm.harness.shell.execution import FaultError, NodeCapability, python_command, reason
 from raftstorm.harness.shell.node_status import node_status
 from raftstorm.harness.shell.process_faults import STATUS_TIMEOUT_S
+from raftstorm.harness.shell.process_state import list_command
 from raftstorm.harness.shell.server import LOG, PID_FILE, log_path, node_pid
 from raftstorm.harness.world import Cancelled, Future, World
 from raftstorm.harness.world.sync import wait_at_most
@@ -65,8 +66,8 @@ class ShellNodeEvents(NodeCapability):
         return event
 
     async def thaw(self, event: NodeEvent) -> None:
-        if event.frozen:
-            await self._nodes[event.node].control.run(f"kill -CONT {' '.join(map(str, event.frozen))}")
+        if event.frozen:  # children first, because su stops itself when it sees a stopped child
+            await self._nodes[event.node].control.run(f"kill -CONT {' '.join(map(str, reversed(event.frozen)))}")
         if event.held:
             await self._stop_watcher(self._nodes[event.node], event.held)
 
@@ -84,7 +85,7 @@ class ShellNodeEvents(NodeCapability):
             "stop_file": stop_file,
             "timeout_s": WATCH_S,
             "pid_file": f"{node.layout.state}/{PID_FILE}" if freeze else None,
-            "list_pids": None if node.server is None else node.server.list_pids,
+            "list_pids": list_command(node),
         }
         # The shell measures the log, so that no line is missed while Python starts.
         offset = f'"$(stat -Lc %s {shlex.quote(path)} 2>/dev/null || echo 0)"'

@@ -4,15 +4,15 @@ from __future__ import annotations
 
 import json
 import shlex
-from collections.abc import Collection
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FORCED
 from raftstorm.checkers.fault_outcomes import Done, Obstacle
-from raftstorm.checkers.servers.server_exits import UNHANDLED
-from raftstorm.harness.errors import ServerEnded
+from raftstorm.checkers.servers.server_exits import SUPERVISED, UNHANDLED, UNRESPONSIVE
+from raftstorm.harness.errors import ControlError, ServerEnded
 from raftstorm.harness.on_nodes import child_killer
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
@@ -29,7 +29,8 @@ from raftstorm.harness.shell.process_state import (
     process_state,
     signal,
 )
-from raftstorm.harness.shell.server import node_pid, start_node
+from raftstorm.harness.shell.server import is_adopted, is_still_running, node_pid, service_command, start_node
+from raftstorm.harness.world import World
 
 STARTUP_TIMEOUT_S: Final = 10.0
 """The default time for a server to recover its log and respond. Time spent waiting for a CPU does not count."""
@@ -41,6 +42,25 @@ POLICY_DELAY_S: Final = 0.5
 
 
 class ShellProcesses(NodeCapability):
+    def __init__(self, world: World, nodes: Iterable[Node], system: System) -> None:
+        super().__init__(world, nodes, system)
+        self._supervised: dict[str, Details] = {}
+        """The evidence of each restart by a supervisor, until the healing records it."""
+
+    async def wait_for_supervisor(self, names: Collection[str]) -> bool:
+        began_ns, is_service = self._world.now(), traits(self._system).host_service is not None
+        with suppress(ControlError):
+            watched = [
+                name for name, node in self._nodes.items() if name in names and (is_service or await is_adopted(node))
+            ]
+            while watched:
+                for name in watched:
+                    if await node_pid(self._system, self._nodes[name]) is not None:
+                        self._supervised[name] = {SUPERVISED: round((self._world.now() - began_ns) / 1e9, 2)}
+                        return True
+                await self._world.sleep(POLL_INTERVAL_S)
+        return False
+
     async def kill(self, names: Collection[str]) -> Evidence:
         return await self._each(names, self._kill, "kill", Done.KILL)
 
@@ -82,7 +102,10 @@ class ShellProcesses(NodeCapability):
         start_ns = self._world.now()
         short_name = name.upper().removeprefix("SIG")
         is_ignored = node.layout.stands_for_pid_1 and await is_ignored_by_pid_1(node, pid, short_name)
-        if not is_ignored:  # under Compose the process would be PID 1, for which the kernel drops unhandled signals
+        if service := traits(self._system).host_service:  # its manager would take a signal for a failure
+            name = service.stop_command
+            await run(node, f"flock -o {node.layout.state} {service_command(node, 'stop')} > /dev/null 2>&1 &")
+        elif not is_ignored:  # under Compose the process would be PID 1, for which the kernel drops unhandled signals
             await run(node, f"kill -{shlex.quote(short_name)} {pid}")
         sent_ns = self._world.now()
         timing = took_effect(self._world, start_ns)
@@ -102,11 +125,14 @@ class ShellProcesses(NodeCapability):
         return name or declared.stop_signal, grace_s
 
     async def _exits_by(self, node: Node, pid: int, deadline_ns: float) -> bool:
-        while await process_state(node, pid) != GONE:
+        while not await self._has_exited(node, pid):
             if self._world.now() >= deadline_ns:
                 return False
             await self._world.sleep(POLL_INTERVAL_S)
         return True
+
+    async def _has_exited(self, node: Node, pid: int) -> bool:
+        return await process_state(node, pid) == GONE and not await is_still_running(self._system, node, pid)
 
     async def _start(self, node: Node) -> Details:
         """Starts the server, unless an earlier attempt already did."""
@@ -131,13 +157,14 @@ class ShellProcesses(NodeCapability):
             raise FaultError(str(error)) from error
         start_ns = self._world.now()
         await self._wait_for_response(node, pid)
-        return {"pid": pid, "answered_after_s": round((self._world.now() - start_ns) / 1e9, 3)}
+        answered_after_s = round((self._world.now() - start_ns) / 1e9, 3)
+        return {"pid": pid, "answered_after_s": answered_after_s, **self._supervised.pop(node.name, {})}
 
     async def _wait_for_response(self, node: Node, pid: int) -> None:
         timeout_s = max(traits(self._system).startup_timeout_s, STARTUP_TIMEOUT_S)
         deadline_ns = self._world.now() + int(timeout_s * 1e9)
         while await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S) is None:
-            if await process_state(node, pid) == GONE:
+            if await self._has_exited(node, pid):
                 raise FaultError(f"{node.name}: the server process {pid} exited unexpectedly; see its log")
             late_ns = self._world.now() - deadline_ns
             if late_ns > 0 and late_ns > await cpu_wait_s(node, pid) * 1e9:  # waiting for a CPU extends the deadline
@@ -166,7 +193,7 @@ class ShellProcesses(NodeCapability):
         if state in (STOPPED, GONE):
             raise FaultError(f"{node.name}: process {pid} is in state {state}")
         if await node_status(self._world, self._system, node, timeout_s=STATUS_TIMEOUT_S) is None:
-            raise FaultError(f"{node.name}: process {pid} does not respond")
+            raise FaultError(f"{node.name}: process {pid} does not respond", details={UNRESPONSIVE: True})
         return {"pid": pid, "state": state}
 
 

@@ -5,8 +5,10 @@ from __future__ import annotations
 import shlex
 from typing import Final
 
+from raftstorm.harness.on_nodes import server_processes
+from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.shell.execution import run
+from raftstorm.harness.shell.execution import python_command, run
 
 GONE: Final = "gone"
 STOPPED: Final = "T"
@@ -52,12 +54,24 @@ async def is_ignored_by_pid_1(node: Node, pid: int, name: str) -> bool:
     return signal_number != _SIGKILL and not is_handled and "sigtimedwait" not in waits_in
 
 
+def processes_command(node: Node, action: str, pid: int = 0) -> str:
+    """Returns a command that acts on all processes of a server that is not in a container of its own."""
+    return python_command(node, script(server_processes), action, node.layout.state, str(pid))
+
+
+def list_command(node: Node, pid: int = 0) -> str:
+    """Returns a command that prints the pids of all of a server's processes."""
+    return processes_command(node, "list", pid) if node.server is None else node.server.list_pids
+
+
 async def signal(node: Node, pid: int, name: str, until: str) -> str:
-    """Sends a signal, waits up to 3 s for the state to match the shell pattern `until`, and returns the state."""
-    send = f"kill -{name} {pid} 2>/dev/null"
-    if node.server is not None:
-        # The main process may be only an entrypoint script. The second pass catches a child forked during the first.
-        send = f"for _ in 1 2; do kill -{name} $({node.server.list_pids}) 2>/dev/null; done"
+    """Sends KILL, STOP or CONT to all processes of a server, waits up to 3 s for the effect, and returns their state.
+
+    In a container, the effect is that the main process's state matches the shell pattern `until`."""
+    if node.server is None:
+        return state_letter(await run(node, processes_command(node, name, pid)))
+    # The second pass catches a child forked during the first.
+    send = f"for _ in 1 2; do kill -{name} $({node.server.list_pids}) 2>/dev/null; done"
     read_state = f"s=$({state_command(pid)})"
     stop_if_reached = f'case "$s" in {until}) break;; esac'
     stop_if_late = f"[ $n -lt {_POLLS} ] || break"

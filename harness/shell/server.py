@@ -8,10 +8,12 @@ from typing import Any, Final
 
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness.errors import ControlError, ServerEnded
+from raftstorm.harness.on_nodes.server_processes import ADOPTED
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.plugins.node.layout import Layout
 from raftstorm.harness.plugins.system import HasStartHooks, System
 from raftstorm.harness.shell.assertion_files import output_environment, rotate_command
+from raftstorm.harness.shell.process_state import list_command, processes_command
 
 START_TIMEOUT_S: Final = 60.0
 LOG: Final = "node.log"
@@ -31,6 +33,7 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
     It waits up to ten seconds for the client port to open. If a server is already running, that pid is returned. A
     `--server` executable comes first on PATH. Raises ServerEnded if the server exits immediately, or ControlError.
     """
+    node.command[:] = [*(f"{name}={value}" for name, value in (environment or {}).items()), *command]
     layout = node.layout
     if layout.clock_skew == "vdso":
         command = layout.clock_command("launch", *command)
@@ -38,7 +41,8 @@ async def start_server(node: Node, command: Sequence[str], *, environment: Mappi
     variables = [f"{name}={value}" for name, value in environment.items()]
     start = [f"{layout.tools}/node-start", layout.state, log_path(node), str(layout.client_port), *variables, *command]
     line = f'cd {shlex.quote(layout.code)} && PATH="$PWD/{PROGRAMS}:$PATH" sh {shlex.join(start)}'
-    started = await node.control.run(f"{rotate_command(layout)}; {line}", timeout_s=START_TIMEOUT_S)
+    python = f"export RAFTSTORM_PYTHON={shlex.quote(layout.python)}"
+    started = await node.control.run(f"{python}; {rotate_command(layout)}; {line}", timeout_s=START_TIMEOUT_S)
     if started.exit_code != 0 or not started.stdout.strip().isdecimal():
         raise ServerEnded(node.name, started.stderr)
     return int(started.stdout)
@@ -73,9 +77,61 @@ async def start_node(system: System, node: Node) -> int:
     The system's `after_start` hook follows. A server that is already running is left alone."""
     async with node.starting:
         if (pid := await node_pid(system, node)) is None:
-            pid = await (node.server or system).start(node)
+            pid = await (node.server.start(node) if node.server else start_and_adopt(system, node))
             await run_after_start(system, node, pid)
         return pid
+
+
+async def start_and_adopt(system: System, node: Node) -> int:
+    """Calls the system's `start`. A server that it starts without `start_server` is recorded for the cleanup."""
+    pid = await system.start(node)
+    if isinstance(pid, int):
+        adopt = f"[ -e {state_file(node, PID_FILE)} ] || {processes_command(node, 'adopt', pid)}"
+        await run_checked(node, "use the server", adopt)
+    return pid
+
+
+def state_file(node: Node, name: str) -> str:
+    """Returns the quoted path of a file in the node's state directory."""
+    return shlex.quote(f"{node.layout.state}/{name}")
+
+
+def service_command(node: Node, *arguments: str) -> str:
+    """Returns a command that calls a method of on_nodes/service.py."""
+    return shlex.join([node.layout.python, "-SI", f"{node.layout.state}/service.py", node.layout.state, *arguments])
+
+
+async def _succeeds(node: Node, command: str) -> bool:
+    return bool(await run_checked(node, "inspect the server", f"if {command}; then echo yes; fi"))
+
+
+async def is_adopted(node: Node) -> bool:
+    return node.server is None and await _succeeds(node, f"[ -e {state_file(node, ADOPTED)} ]")
+
+
+async def is_child_of_manager(node: Node, pid: int) -> bool:
+    """Returns True if a process is no descendant of node-parent, so that whatever started it survives a kill."""
+    return not await _succeeds(node, f"{list_command(node)} | grep -qx {pid}")
+
+
+async def why_clock_is_fixed(node: Node) -> str | None:
+    """Returns why the clock launcher has no effect on a running server, if it has none."""
+    if node.server is not None or node.layout.clock_skew != "vdso":
+        return None
+    if await is_adopted(node):
+        return "only a server that start_server() starts gets a clock of its own"
+    links = f"{list_command(node)} | LC_ALL=C xargs -I@ readlink -v /proc/@/exe 2>&1"
+    if await _succeeds(node, f"{links} | grep -q 'Permission denied'"):
+        return f"the server changes its user, and {node.name} lacks CAP_SYS_PTRACE"
+    return None
+
+
+async def is_still_running(system: System, node: Node, pid: int) -> bool:
+    """Returns whether the server that was started as `pid` runs, be it as a daemon that this process has launched."""
+    current = await node_pid(system, node)
+    if current in (None, pid) or node.server is not None:
+        return current == pid
+    return await _succeeds(node, f"grep -qsx {pid} {state_file(node, 'server.mains')}")
 
 
 async def run_after_start(system: System, node: Node, pid: int) -> None:
@@ -109,7 +165,7 @@ async def read_exits(node: Node, now: Callable[[], int], *, skip: int = 0) -> li
         since_start, since_end = (round((uptime_s - float(time)) * 1e9) for time in times)
         exited = ServerExit(
             node=node.name,
-            code=int(code),
+            code=int(code) if code.isdecimal() else None,
             started=received - since_start + _UPTIME_STEP_NS,
             earliest=sent - since_end - _UPTIME_STEP_NS,
             time=received - since_end + _UPTIME_STEP_NS,

@@ -47,6 +47,7 @@ class PortPlan:
     def _main_port(self, node: TopologyNode) -> int:
         if SSH_PORT in self._project.services[node.name].ports:
             raise BadInput(f"Service {node.name} uses port {SSH_PORT}, which raftstorm needs to control the node.")
+        self._refuse_udp(node)
         if node.client_ports:
             return node.client_ports[0]
         if node.name in self._topology.supporting_nodes:
@@ -60,6 +61,16 @@ class PortPlan:
                 f"{self._project.path}, or in the system's `client_ports`."
             )
         return candidates[0]
+
+    def _refuse_udp(self, node: TopologyNode) -> None:
+        service = self._project.services[node.name]
+        only_udp = sorted(service.udp_ports.difference(service.ports))
+        for port in node.client_ports or self._candidate_ports(node)[:1] or only_udp:
+            if node.clients and port in only_udp:
+                raise BadInput(
+                    f"The client port {port}/udp of service {node.name} is not supported, because clients reach "
+                    "the nodes only over TCP: list a TCP port."
+                )
 
     def _candidate_ports(self, node: TopologyNode) -> list[int]:
         """Returns the ports on which the client may turn out to work, best first."""

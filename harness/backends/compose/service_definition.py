@@ -87,6 +87,7 @@ class Service:
     volumes: tuple[Volume, ...] = field(repr=False)
     ports: tuple[int, ...]
     """The TCP container ports from `ports` and `expose`, in that order."""
+    udp_ports: frozenset[int]
     published: Mapping[int, int]
     """Host port to container port, as written in the file. A run never binds these host ports."""
     hostname: str
@@ -161,6 +162,7 @@ def parse_service(name: str, project: Config) -> Service:
         environment={key: str(value) for key, value in config.get("environment", {}).items() if value is not None},
         volumes=(*_volumes(config), *_files(config, project)),
         ports=tuple(dict.fromkeys(target for _, target in ports)),
+        udp_ports=frozenset(target for _, target in _ports(config, "udp")),
         published={published: target for published, target in ports if published},
         hostname=hostname,
         aliases=tuple(dict.fromkeys([name, hostname, *_aliases(name, config)])),
@@ -225,8 +227,8 @@ def _arguments(config: Config, key: str) -> list[str] | None:
         raise BadInput(f"'{key}' cannot be split into arguments ({error})") from error
 
 
-def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
-    """Yields the host port, if fixed, and the container port of each TCP port."""
+def _ports(config: Config, wanted: str = "tcp") -> Iterator[tuple[int | None, int]]:
+    """Yields the host port, if fixed, and the container port of each port of one protocol."""
     for entry in [*config.get("ports", ()), *config.get("expose", ())]:
         if isinstance(entry, dict):
             published, target, protocol = entry.get("published"), entry["target"], entry.get("protocol")
@@ -234,7 +236,7 @@ def _ports(config: Config) -> Iterator[tuple[int | None, int]]:
             mapping, _, protocol = str(entry).partition("/")
             host_side, _, target = mapping.rpartition(":")
             _, _, published = host_side.rpartition(":")
-        if (protocol or "tcp") == "tcp":
+        if (protocol or "tcp") == wanted:
             host_port = int(str(published)) if str(published).isdecimal() else None
             first, _, last = str(target).partition("-")  # a port, or a range such as 7000-7005
             last = last or first

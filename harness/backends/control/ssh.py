@@ -70,6 +70,7 @@ class SshControl:
         self._connect_lock = threading.Lock()
         self._transport: paramiko.Transport | None = None
         self._closed = False
+        self._closed_because = "the connection is closed"
         self.tags: Mapping[str, str] = {}
         """Environment variables that tag all later commands. They require `Endpoint.through`."""
 
@@ -99,6 +100,15 @@ class SshControl:
         """Uploads a file over SFTP as the login user, without sudo."""
         await self._in_thread(lambda: self._upload(path, data))
 
+    def second_connection(self) -> SshControl:
+        return SshControl(self._endpoint)
+
+    def give_up(self, reason: str) -> None:
+        """Fails all running and later commands at once, instead of letting each wait for its timeout."""
+        self._closed, self._closed_because = True, reason
+        if self._transport is not None:
+            self._transport.close()
+
     async def close(self) -> None:
         """Disconnects, failing any running commands with ControlError. Idempotent."""
         self._closed = True
@@ -109,7 +119,7 @@ class SshControl:
 
     async def _in_thread(self, work: Callable[[], T]) -> T:
         if self._closed:
-            raise self._error("the connection is closed")
+            raise self._error(self._closed_because)
         return await asyncio.get_running_loop().run_in_executor(self._threads, self._translate_errors, work)
 
     def _translate_errors(self, work: Callable[[], T]) -> T:
@@ -218,6 +228,8 @@ class SshControl:
     def _ensure_connected(self, deadline: float) -> paramiko.Transport:
         with self._connect_lock:
             if self._transport is None or not self._transport.is_active():
+                if self._transport is not None:
+                    self._transport.close()  # its jump host may still be connected
                 self._transport = self._log_in(min(deadline, time.monotonic() + CONNECT_TIMEOUT_S))
                 if self._closed:  # `close` ran meanwhile and missed this transport
                     self._transport.close()

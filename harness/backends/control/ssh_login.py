@@ -43,6 +43,25 @@ class Endpoint:
     client_keys: tuple[paramiko.PKey, ...]
     user: str = "root"
     through: str = ""
+    jump: Endpoint | None = None
+    """The host through which this one is reached."""
+
+
+class _Tunnel(paramiko.Transport):
+    """A connection through a channel of a jump host's connection, which ends with it."""
+
+    def __init__(self, jump: Endpoint, target: tuple[str, int], deadline: float) -> None:
+        self._outer, _ = connect_and_log_in(jump, deadline)
+        try:
+            with abort_at_deadline(partial(_close, self._outer), deadline):
+                super().__init__(self._outer.open_channel("direct-tcpip", target, ("127.0.0.1", 0)))
+        except BaseException:
+            _close(self._outer)
+            raise
+
+    def close(self) -> None:
+        _close(self._outer)
+        super().close()
 
 
 def connect_and_log_in(endpoint: Endpoint, deadline: float) -> tuple[paramiko.Transport, paramiko.PKey]:
@@ -71,10 +90,16 @@ def connect_and_log_in(endpoint: Endpoint, deadline: float) -> tuple[paramiko.Tr
 
 def _handshake(endpoint: Endpoint, deadline: float) -> paramiko.Transport:
     """Performs the SSH handshake and verifies the host key."""
-    connection = socket.create_connection((endpoint.host, endpoint.port), timeout=seconds_left(deadline))
-    transport = paramiko.Transport(connection)
+    transport: paramiko.Transport
+    if endpoint.jump is not None:
+        transport = _Tunnel(endpoint.jump, (endpoint.host, endpoint.port), deadline)
+    else:
+        transport = paramiko.Transport(
+            socket.create_connection((endpoint.host, endpoint.port), timeout=seconds_left(deadline))
+        )
     try:
-        _enable_keepalive(connection)
+        if isinstance(transport.sock, socket.socket):
+            _enable_keepalive(transport.sock)
         transport.set_log_channel(LOG)
         transport.banner_timeout = transport.auth_timeout = transport.clear_to_send_timeout = math.inf
         options = transport.get_security_options()

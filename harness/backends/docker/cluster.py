@@ -64,8 +64,10 @@ SSH_PORT: Final = 22
 STORE: Final = "/var/lib/raftstorm-store"
 """The mount point of the volume that backs a faulty disk."""
 
-CAPABILITIES: Final = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "SYS_CHROOT")
-"""What iptables, raw sockets and sshd need. SYS_TIME is absent, so a node cannot set the host's clock."""
+CAPABILITIES: Final = ("NET_ADMIN", "NET_RAW", "NET_BIND_SERVICE", "SETUID", "SETGID", "SYS_CHROOT", "KILL")
+"""What iptables, raw sockets, sshd and a server under another user need.
+
+SYS_TIME is absent, so a node cannot set the host's clock."""
 MOUNT_CAPABILITY: Final = "SYS_ADMIN"
 """The capability that FUSE needs. Only nodes with a faulty disk get it."""
 

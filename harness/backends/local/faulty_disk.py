@@ -9,7 +9,6 @@ from __future__ import annotations
 import asyncio
 import os
 import shlex
-import sys
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -19,7 +18,7 @@ from typing import Final
 from raftstorm.harness.backends.control.local import LocalControl
 from raftstorm.harness.backends.docker.fuse_check import DEVICE
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.node import Control, Node
 from raftstorm.harness.plugins.node.capabilities import DiskFailure, Evidence
 from raftstorm.harness.plugins.node.layout import Layout
 from raftstorm.harness.plugins.system import System
@@ -44,13 +43,13 @@ def unavailable_reason() -> str | None:
     return None
 
 
-def environment(layout: Layout) -> dict[str, str]:
+def environment(layout: Layout, path: str = "") -> dict[str, str]:
     """Returns the variables that the `node-disk` command needs."""
     return {
         "RAFTSTORM_DISK_STATE": layout.state,
         "RAFTSTORM_DISK_DATA": layout.data,
         "RAFTSTORM_DISK_LOGS": layout.logs,
-        "PATH": f"{layout.state}:{os.environ.get('PATH', os.defpath)}",
+        "PATH": f"{layout.state}:{path or os.environ.get('PATH', os.defpath)}",
     }
 
 
@@ -61,22 +60,21 @@ def _socket_from_code(layout: Layout) -> str:
 
 async def mount(name: str, variables: Mapping[str, str], layout: Layout) -> LocalControl:
     """Mounts a node's disk, and returns a control whose commands and files are in its namespace. Raises CannotRun."""
-    control = LocalControl(name, variables)
-    store, log, tool = f"{layout.data}-store", f"{layout.logs}/disk.log", f"{layout.tools}/node-disk"
+    pid = await start_disk(
+        name, LocalControl(name, variables), layout, "unshare", "--mount", "--propagation", "private"
+    )
+    enter = ["nsenter", f"--mount=/proc/{pid}/ns/mnt", "--"]
+    return LocalControl(name, variables, enter, {layout.data: f"/proc/{pid}/root{layout.data}"})
+
+
+async def start_disk(name: str, control: Control, layout: Layout, *through: str) -> int:
+    """Starts the disk's process and returns its pid. The control must set the `environment`. Raises CannotRun."""
+    store = f"{os.path.dirname(layout.state)}/data-store"
+    log, tool = f"{layout.logs}/disk.log", f"{layout.tools}/node-disk"
     arguments = ["--store", store, "--mount", layout.data, "--control", _socket_from_code(layout)]
-    serve = [
-        "unshare",
-        "--mount",
-        "--propagation",
-        "private",
-        sys.executable,
-        "-B",
-        "-m",
-        "node_image.disk",
-        *arguments,
-    ]
+    serve = [*through, layout.python, "-B", "-m", "node_image.disk", *arguments]
     enter_state = f"cd {shlex.quote(layout.state)} && export RAFTSTORM_DISK_STATE=. || exit 2"
-    wrapper = f'#!/bin/sh\n{enter_state}\nexec {shlex.join([sys.executable, "-SE", tool])} "$@"\n'
+    wrapper = f'#!/bin/sh\n{enter_state}\nexec {shlex.join([layout.python, "-SE", tool])} "$@"\n'
     await control.write_file(f"{layout.state}/node-disk", wrapper.encode(), mode=0o755)
     result = await control.run(
         f"mkdir {shlex.quote(store)} && cd {shlex.quote(layout.code)} || exit 1\n"
@@ -85,10 +83,8 @@ async def mount(name: str, variables: Mapping[str, str], layout: Layout) -> Loca
         timeout_s=_MOUNT_TIMEOUT_S,
     )
     if result.exit_code != 0:
-        raise CannotRun(f"Could not mount a local node's faulty disk: {error_summary(result)}.")
-    pid = int(result.stdout.split()[0])
-    enter = ["nsenter", f"--mount=/proc/{pid}/ns/mnt", "--"]
-    return LocalControl(name, variables, enter, {layout.data: f"/proc/{pid}/root{layout.data}"})
+        raise CannotRun(f"Could not mount the faulty disk of {name}: {error_summary(result)}.")
+    return int(result.stdout.split()[0])
 
 
 # Corrupts the data files of local nodes that have no FUSE disk. The original bytes are restored on healing.

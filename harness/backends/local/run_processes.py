@@ -1,20 +1,18 @@
-"""Identifies a run's processes by environment variables, which children inherit and a reused pid does not have."""
+"""Finds and kills the processes of a local run, as on_nodes/server_processes.py defines them."""
 
 from __future__ import annotations
 
-import os
-import time
 from collections.abc import Iterator
-from contextlib import suppress
 from typing import Final, NamedTuple
 
-from raftstorm.harness.backends.ssh.remote_helper import kill_and_wait
+from raftstorm.harness.backends.ssh.remote_helper import kill_run
+from raftstorm.harness.on_nodes import server_processes
+from raftstorm.harness.on_nodes.server_processes import Process, environment
 
-RUN: Final = "RAFTSTORM_RUN"
+RUN: Final = server_processes.RUN_VARIABLE
 """The variable that holds the run directory."""
-NODE: Final = "RAFTSTORM_NODE"
+NODE: Final = server_processes.NODE_VARIABLE
 """The variable that holds the node's name. The relay has none."""
-_KILL_TIMEOUT_S: Final = 10.0
 
 
 class RunProcess(NamedTuple):
@@ -24,34 +22,20 @@ class RunProcess(NamedTuple):
 
 def run_processes(folder: str) -> Iterator[RunProcess]:
     """Yields the run's processes, except the current one."""
-    for name in os.listdir("/proc"):
-        if name.isdecimal() and int(name) != os.getpid() and (found := run_process(int(name), folder)):
-            yield found
+    for process, node in server_processes.run_processes(folder).items():
+        yield RunProcess(process.pid, node)
 
 
 def run_process(pid: int, folder: str) -> RunProcess | None:
-    """Returns the process if it is alive and belongs to the run."""
-    variables = environment(pid)
-    if variables.get(RUN) != folder:
-        return None
-    return RunProcess(pid, variables.get(NODE))
-
-
-def environment(pid: int) -> dict[str, str]:
-    """Returns a process's environment, or nothing if it has exited or belongs to another user."""
-    with suppress(OSError), open(f"/proc/{pid}/environ", "rb") as file:
-        pairs = (entry.partition(b"=") for entry in file.read().split(b"\0"))
-        return {os.fsdecode(name): os.fsdecode(value) for name, _, value in pairs}
-    return {}
+    """Returns the process if it or an ancestor has the run's tag. This is much faster than `run_processes`."""
+    ancestor = pid
+    while (process := Process(ancestor)).is_alive:
+        if (variables := environment(ancestor)).get(RUN) == folder:
+            return RunProcess(pid, variables.get(NODE))
+        ancestor = process.parent
+    return None
 
 
 def kill_all(folder: str) -> list[int]:
     """Kills all of the run's processes and returns their pids. Raises TimeoutError."""
-    killed: list[int] = []
-    tag = os.fsencode(f"{RUN}={folder}")
-    deadline = time.monotonic() + _KILL_TIMEOUT_S
-    while found := [process.pid for process in run_processes(folder)]:
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"processes {found} did not exit")
-        killed += [pid for pid in kill_and_wait(found, tag, deadline) if pid not in killed]
-    return killed
+    return [int(pid) for pid in kill_run(folder)]

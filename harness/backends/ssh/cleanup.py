@@ -50,5 +50,6 @@ async def _clean_host(control: SshControl, host: Host, force: bool, cleaned: Cle
             removed = await release(control, base, text)
             killed = f", with {len(removed['processes'])} processes" if removed["processes"] else ""
             cleaned.removed.append(f"from {host.name} {claim.description}{killed}")
+            cleaned.warnings += [f"On {host.name}, {note}" for note in removed.get("notes", ())]
     except CannotRun as error:
         cleaned.errors.append(str(error))

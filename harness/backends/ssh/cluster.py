@@ -14,7 +14,6 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from hashlib import sha256
-from pathlib import Path
 from typing import Final
 
 import msgspec
@@ -22,9 +21,11 @@ import msgspec
 from raftstorm.harness.backends.clock_setup import DEFAULT_CLOCKS, ClockSetup
 from raftstorm.harness.backends.control.ssh import SshControl
 from raftstorm.harness.backends.docker.image.context import host_archive
+from raftstorm.harness.backends.local import faulty_disk
 from raftstorm.harness.backends.ssh import host_lock
 from raftstorm.harness.backends.ssh.connections import HostConnections
 from raftstorm.harness.backends.ssh.host_lock import RUN_VARIABLE, Claim, new_claim, read_claim, run_helper
+from raftstorm.harness.backends.ssh.host_watch import HostWatch
 from raftstorm.harness.backends.ssh.inventory import Host, Inventory
 from raftstorm.harness.backends.ssh.preflight import (
     DEFAULT_EPHEMERAL_PORTS,
@@ -33,15 +34,20 @@ from raftstorm.harness.backends.ssh.preflight import (
     check,
     query_host,
 )
+from raftstorm.harness.backends.ssh.remote_helper import reset_prefix
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, uninterruptible
 from raftstorm.harness.errors import CannotRun, ControlError
-from raftstorm.harness.on_nodes import sockets
+from raftstorm.harness.on_nodes import server_processes, sockets
+from raftstorm.harness.on_nodes import service as service_program
+from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities, Link
 from raftstorm.harness.plugins.node.layout import DeclaredPorts, under
-from raftstorm.harness.plugins.system import System, traits
+from raftstorm.harness.plugins.system import Service, System, traits
 from raftstorm.harness.shell import capabilities
+from raftstorm.harness.shell.connection_faults import ShellResets
+from raftstorm.harness.shell.disk_faults import SEEDED_MARKER, sync_command
 from raftstorm.harness.shell.execution import FaultError, python_command, run
 from raftstorm.harness.shell.firewall import PREFIX, Chains
 from raftstorm.harness.shell.link_blocking import PacketFilter
@@ -57,11 +63,11 @@ from raftstorm.harness.shell.reachability_probe import (
     peer_host_and_port,
     probe,
 )
-from raftstorm.harness.shell.server import run_checked
+from raftstorm.harness.shell.server import log_path, run_checked, service_command, state_file
 from raftstorm.harness.world import World
 
 CONNECTIVITY_TIMEOUT_S: Final = 3.0
-_SOCKETS_SCRIPT: Final = Path(sockets.__file__).read_text("utf-8")
+_SOCKETS_SCRIPT: Final = script(sockets, server_processes)
 _ARCHIVE: Final = "sent.tar"
 _QUEUE_NUMBERS: Final = range(8192, 65536)
 """The NFQUEUE numbers that a run may use. Other software usually picks low ones."""
@@ -78,6 +84,8 @@ class _HostState:
     """The directory on the host that holds the claim and the run's files."""
     claim: Claim | None = None
     ephemeral_ports: tuple[int, int] = DEFAULT_EPHEMERAL_PORTS
+    search_path: str = ""
+    watch: HostWatch | None = None
 
     @property
     def held_claim(self) -> Claim:
@@ -108,13 +116,17 @@ class HostsCluster(Cluster):
         clock_rates: Mapping[str, float] | None = None,
         ports: Mapping[str, DeclaredPorts] | None = None,
         clocks: ClockSetup = DEFAULT_CLOCKS,
+        faulty_disks: bool = False,
+        service: Service | None = None,
     ) -> None:
+        self._faulty_disks = faulty_disks
+        self._service = service
         self._clocks = clocks
         self._ports = defaultdict(DeclaredPorts, ports or {})
         self._name = name
         self._inventory = inventory
         self._needs = frozenset(needs)
-        self._packet_filter = bool(self._needs & {"network", "packets"})
+        self._packet_filter = bool(self._needs & {"network", "packets", "resets"})
         self._prerequisites = prerequisites or {}
         self._notify = notify
         self._keep = keep
@@ -134,11 +146,27 @@ class HostsCluster(Cluster):
 
     def capabilities(self, world: World, system: System) -> Capabilities:
         return replace(
-            capabilities(world, self._nodes, system),
+            capabilities(world, self._nodes, system, faulty_disks=self._faulty_disks),
+            resets=self._resets(world) if "resets" in self._needs else None,
             network=self._network(world, system) if "network" in self._needs else None,
             packets=ShellPackets(world, self._nodes, self._create_queueing()) if "packets" in self._needs else None,
             triggers=None,
         )
+
+    async def check_helpers(self) -> None:
+        await gather_all([state.watch.check() for state in self._states if state.watch is not None])
+
+    async def finish_startup(self) -> None:
+        """Makes a service's first start durable, as the kernel would have done long before a power failure."""
+        if self._faulty_disks and self._service is not None:
+            await gather_all(
+                [run_checked(node, "sync the disk", sync_command(node.layout.data)) for node in self.nodes]
+            )
+
+    def _resets(self, world: World) -> ShellResets:
+        chains = self._chains()
+        ports = {port for node in self._nodes for port in self._ports[node.name].peer_listeners(node.layout)}
+        return ShellResets(world, self._nodes, chain_name=lambda name: reset_prefix(chains.of(name)), ports=ports)
 
     def _network(self, world: World, system: System) -> ShellNetwork:
         barrier = PacketFilter(allow_replies=traits(system).sends_on_outbound_only, chains=self._chains())
@@ -175,7 +203,8 @@ class HostsCluster(Cluster):
     def shell_command(self, node: Node) -> str:
         [host] = [host for host in self._inventory.hosts if host.name == node.name]
         key = ["-i", host.key_path] if host.key_path is not None else []
-        return shlex.join(["ssh", "-p", str(host.port), *key, f"{host.user}@{host.address}"])
+        config, address = (["-F", host.ssh_config[0]], host.ssh_config[1]) if host.ssh_config else ([], host.address)
+        return shlex.join(["ssh", *config, "-p", str(host.port), *key, f"{host.user}@{address}"])
 
     async def up(self) -> None:
         try:
@@ -187,7 +216,7 @@ class HostsCluster(Cluster):
     async def down(self) -> None:
         """Cleans up every host, and reports those that are unreachable."""
         states, self._states, self._nodes = self._states, [], ()
-        results = await asyncio.gather(*(_release_host(state) for state in states))
+        results = await asyncio.gather(*(_release_host(state, self._notify) for state in states))
         errors = [error for error in results if error is not None]
         if errors:
             self._notify(
@@ -216,12 +245,26 @@ class HostsCluster(Cluster):
         for state in self._states:
             name = state.host.name
             nodes.append(await _node(state, self._clock_rates.get(name, 1.0), self._ports[name]))
+        nodes = await uninterruptible(gather_all(list(map(self._prepare, self._states, nodes))))
         placements = list(zip(self._states, nodes, strict=True))
-        await uninterruptible(gather_all([_install(state, node) for state, node in placements]))
         await gather_all([_check_client_port(state, node) for state, node in placements])
         await gather_all([_check_peer_ports(node, nodes) for node in nodes])
         routes = self._routes(nodes)
         return await uninterruptible(self._clocks.install([replace(node, routes=routes) for node in nodes]))
+
+    async def _prepare(self, state: _HostState, node: Node) -> Node:
+        state.watch = HostWatch(state.label, state.control)
+        await _install(state, node)
+        if self._service is not None:
+            node = await _borrow_service(node, self._service)
+        await _check_ports_are_free(state, node)
+        if self._faulty_disks:
+            state.control.tags = {**state.control.tags, **faulty_disk.environment(node.layout, state.search_path)}
+            state.watch.disk_pid = await faulty_disk.start_disk(node.name, state.control, node.layout)
+            if self._service is not None:
+                command = f"{service_command(node, 'restore_access')} && touch {state_file(node, SEEDED_MARKER)}"
+                await run_checked(node, "prepare the faulty disk", command)
+        return node
 
     async def _check_queues(self, state: _HostState) -> None:
         try:
@@ -237,16 +280,20 @@ class HostsCluster(Cluster):
         facts = await query_host(state.control, state.host, prerequisites, packet_filter=self._packet_filter)
         check(facts, state.host)
         state.base, state.ephemeral_ports = base_directory(facts, state.host), facts.ports
+        state.search_path = facts.path
 
     async def _claim(self, state: _HostState) -> None:
         """Locks a host for this run, first removing the leftovers of a dead run.
 
         Raises CannotRun if another run is using the host."""
-        claim = new_claim(self._name, state.base, packets="packets" in self._needs, keep=self._keep)
+        claim = new_claim(
+            self._name, state.base, packets="packets" in self._needs, firewall=self._packet_filter, keep=self._keep
+        )
         state.claim = claim  # recorded first, in case the connection breaks after the claim succeeds
         rival_claim = await host_lock.acquire(state.control, state.base, claim)
         if rival_claim is not None and _is_from_crashed_run(rival_claim):
-            await host_lock.release(state.control, state.base, rival_claim)
+            for note in (await host_lock.release(state.control, state.base, rival_claim)).get("notes", ()):
+                self._notify(f"On {state.host.name}, {note}")
             self._notify(f"removed what a killed run had left on {state.host.name}: {_describe_claim(rival_claim)}")
             rival_claim = await host_lock.acquire(state.control, state.base, claim)
         if rival_claim is not None:
@@ -274,15 +321,20 @@ def _probe_ports(states: Sequence[_HostState], declared: Iterable[DeclaredPorts]
     return ports
 
 
-async def _release_host(state: _HostState) -> str | None:
+async def _release_host(state: _HostState, notify: Callable[[str], object]) -> str | None:
     """Releases a host. Returns an error message if that fails."""
     if state.claim is None:
         return None
     state.control.tags = {}  # the cleanup kills the processes that have the run's tag, so it must not have it itself
     try:
-        await uninterruptible(host_lock.release(state.control, state.base, state.claim.text()))
+        removed = await uninterruptible(host_lock.release(state.control, state.base, state.claim.text(), by_owner=True))
     except ControlError as error:
         return str(error)
+    finally:
+        if state.watch is not None:
+            await state.watch.close()
+    for note in removed.get("notes", ()):
+        notify(f"On {state.host.name}, {note}")
     return None
 
 
@@ -315,7 +367,7 @@ async def _ipv4(host: Host) -> str:
     return str(socket_address[0])
 
 
-async def _install(state: _HostState, node: Node) -> None:
+async def _check_ports_are_free(state: _HostState, node: Node) -> None:
     layout = node.layout
     ports = (layout.client_port, layout.peer_port, *layout.ports.values())
     taken = await run_helper(state.control, "ports", *map(str, ports))
@@ -324,9 +376,25 @@ async def _install(state: _HostState, node: Node) -> None:
             f"{state.label} already has a program that listens on port {taken[0]}: stop it, or set another "
             "'client-port' or 'peer-port' in the inventory."
         )
+
+
+async def _borrow_service(node: Node, service: Service) -> Node:
+    """Returns the node with the service's data directory. From now on, its new log lines are copied to node.log."""
+    state = node.layout.state
+    await node.control.write_file(f"{state}/service.py", script(service_program, server_processes).encode())
+    await node.control.write_file(f"{state}/service-pid", service_command(node, "pid").encode())
+    borrow = service_command(node, "borrow", msgspec.json.encode(service).decode())
+    data = (await run_checked(node, "use the service", borrow)).rstrip("\n")
+    log = shlex.quote(service.log_file)
+    follow = shlex.quote(service.log_command or f"exec tail -F -s 0.1 -n 0 {log} 2> /dev/null")
+    await run_checked(node, "follow the log", f"setsid sh -c {follow} >> {log_path(node)} 2>&1 &")
+    return replace(node, layout=replace(node.layout, data=data))
+
+
+async def _install(state: _HostState, node: Node) -> None:
     await run_helper(state.control, "make", state.folder, state.host.user)
     await state.control.upload(f"{state.folder}/{_ARCHIVE}", host_archive())
-    folders = shlex.join(layout.folders)
+    folders = shlex.join(node.layout.folders)
     unpack = f"mkdir -p {folders} && tar -x -f {_ARCHIVE} && rm {_ARCHIVE} && python3 -m compileall -q code"
     await run_checked(node, "unpack the node", f"cd {shlex.quote(state.folder)} && {unpack}")
 

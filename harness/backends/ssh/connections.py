@@ -41,6 +41,7 @@ class HostConnections:
             client_keys=self._client_keys(host),
             user=host.user,
             through=_WITH_SUDO if host.become == SUDO else _WITHOUT_SUDO,
+            jump=None if host.jump is None else self._endpoint(host.jump),
         )
 
     def _client_keys(self, host: Host) -> tuple[paramiko.PKey, ...]:

@@ -12,7 +12,6 @@ import re
 import shlex
 from datetime import UTC, datetime
 from hashlib import sha256
-from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -21,12 +20,14 @@ from raftstorm.harness.backends import owner_process
 from raftstorm.harness.backends.control.ssh import SshControl
 from raftstorm.harness.backends.ssh import remote_helper
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.on_nodes import server_processes, service
+from raftstorm.harness.on_nodes.archive import script
 from raftstorm.harness.shell.firewall import PREFIX
 from raftstorm.harness.shell.server import error_summary
 
-RUN_VARIABLE: Final = remote_helper.RUN_VARIABLE
+RUN_VARIABLE: Final = server_processes.RUN_VARIABLE
 """The environment variable that tags every process of a run with its directory."""
-_SOURCE: Final = Path(remote_helper.__file__).read_bytes()
+_SOURCE: Final = script(remote_helper, server_processes, service).encode()
 _TIMEOUT_S: Final = 60.0
 _SUFFIX_LENGTH: Final = 6
 
@@ -43,6 +44,8 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
     """The prefix of the run's chains, the same on all hosts."""
     packets: bool = False
     """True if the run may inject packet faults, which add chains to the raw table."""
+    firewall: bool = True
+    """False if the run adds no chains, so that the cleanup works where iptables does not."""
     keep: bool = False
 
     def text(self) -> str:
@@ -57,7 +60,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True):
         return not owner_process.alive(self.owner)
 
 
-def new_claim(run: str, base: str, *, packets: bool = False, keep: bool) -> Claim:
+def new_claim(run: str, base: str, *, packets: bool = False, firewall: bool = True, keep: bool) -> Claim:
     """Creates a claim owned by this process."""
     owner_id = owner_process.owner()
     suffix = sha256(f"{run}\0{owner_id}".encode()).hexdigest()[:_SUFFIX_LENGTH]
@@ -69,6 +72,7 @@ def new_claim(run: str, base: str, *, packets: bool = False, keep: bool) -> Clai
         folder=f"{base}/{re.sub(r'[^a-zA-Z0-9_.-]', '-', run)}-{suffix}",
         chains=f"{PREFIX}{suffix}-",
         packets=packets,
+        firewall=firewall,
         keep=keep,
     )
 
@@ -100,9 +104,10 @@ async def current_claim(control: SshControl, base: str) -> str | None:
     return None if existing is None else str(existing)
 
 
-async def release(control: SshControl, base: str, text: str) -> dict[str, list[str]]:
+async def release(control: SshControl, base: str, text: str, *, by_owner: bool = False) -> dict[str, list[str]]:
     """Removes a claim's processes, chains and directories, and returns their names. Raises ControlError."""
-    return msgspec.convert(await run_helper(control, "release", base, text), dict[str, list[str]])
+    removed = await run_helper(control, "release", base, text, "owner" if by_owner else "other")
+    return msgspec.convert(removed, dict[str, list[str]])
 
 
 async def run_helper(control: SshControl, *arguments: str) -> Any:

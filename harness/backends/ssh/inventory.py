@@ -7,10 +7,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cache
+from glob import glob
 from pathlib import Path
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import msgspec
 import paramiko
@@ -29,6 +31,8 @@ FOLDER: Final = re.compile(r"/[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*")
 """The allowed directory names. LD_PRELOAD cannot contain spaces or colons."""
 _ADDRESS: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*|\[?[0-9A-Fa-f:.]+\]?")
 
+MAX_NESTING: Final = 8
+"""The limit for jump hosts and included files, which may form a loop."""
 KNOWN_HOSTS: Final = "~/.ssh/known_hosts"
 OTHER_KNOWN_HOSTS: Final = ("~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2")
 """Where OpenSSH also looks by default."""
@@ -55,6 +59,9 @@ class Host:
     client_host_port: int
     """The port at which the harness reaches `client_port`."""
     folder: str | None
+    jump: Host | None = None
+    ssh_config: tuple[str, str] | None = None
+    """The SSH configuration that describes the host, and its alias there."""
 
     @property
     def as_root(self) -> bool:
@@ -91,6 +98,7 @@ class _Defaults(msgspec.Struct, kw_only=True, frozen=True, rename="kebab"):
     user: str = ROOT
     key: str | None = None
     known_hosts: str | None = None
+    ssh_config: str | None = None
     become: str = NONE
     folder: str | None = None
     client_port: int = CLIENT_PORT
@@ -109,10 +117,10 @@ _SHARED_KEYS: Final = tuple(field.encode_name for field in msgspec.structs.field
 _HOST_KEYS: Final = tuple(field.encode_name for field in msgspec.structs.fields(_Entry))
 
 
-def read_inventory(path: str) -> Inventory:
-    """Reads and validates an inventory file. Raises BadInput."""
+def read_inventory(path: str, defaults: Mapping[str, int] | None = None) -> Inventory:
+    """Reads and validates an inventory file. `defaults` replace those of its settings. Raises BadInput."""
     file = read_toml("The inventory", path)
-    shared = {name: value for name, value in file.content.items() if name != "host"}
+    shared = dict(defaults or {}) | {name: value for name, value in file.content.items() if name != "host"}
     try:
         check_names(shared, [*_SHARED_KEYS, "host"], str(file))
     except BadInput as error:
@@ -131,7 +139,9 @@ def _host(file: TomlFile, location: str, shared: Mapping[str, Any], table: Mappi
         check_names(table, _HOST_KEYS, "a host")
         if "host-key" in table and "known-hosts" in table:
             raise BadInput("it takes either 'host-key' or 'known-hosts'")
-        entry = msgspec.convert({**shared, **table}, _Entry)
+        if "ssh-config" in (settings := {**shared, **table}):
+            return _configured_host({"address": table.get("name"), **settings}, Path(file.path).parent)
+        entry = msgspec.convert(settings, _Entry)
         _check_entry(entry)
         return _resolved(entry, Path(file.path).parent)
     except msgspec.ValidationError as error:
@@ -161,7 +171,7 @@ def _check_entry(entry: _Entry) -> None:
         raise BadInput(f"'folder' takes an absolute path of letters, digits, '.', '_' and '-', not {entry.folder!r}")
 
 
-def _resolved(entry: _Entry, folder: Path) -> Host:
+def _resolved(entry: _Entry, folder: Path, key_alias: str | None = None) -> Host:
     client_host, client_port = _client_address(entry)
     address = entry.address.strip("[]")
     key_path = None if entry.key is None else resolve_path(folder, entry.key)
@@ -171,7 +181,7 @@ def _resolved(entry: _Entry, folder: Path) -> Host:
         port=entry.port,
         user=entry.user,
         become=NONE if entry.user == ROOT else entry.become,
-        host_keys=_host_keys(entry, address, folder),
+        host_keys=_host_keys(entry, key_alias or address, folder),
         client_key=None if key_path is None else private_key(key_path),
         key_path=None if key_path is None else str(key_path),
         peer_address=(entry.peer_address or entry.address).strip("[]"),
@@ -217,6 +227,63 @@ def _check_distinct(file: TomlFile, locations: Sequence[str], hosts: Sequence[Ho
                 hint = "" if what == "name" else ": give each host one of its own"
                 raise file.error(location, f"it has the same {what} as {seen[value_of(host)]}, {value_of(host)}{hint}")
             seen[value_of(host)] = location
+
+
+# Completes entries from an SSH configuration. What the inventory says takes precedence.
+
+
+def _configured_host(settings: Mapping[str, Any], folder: Path, depth: int = 0, via: str = "") -> Host:
+    """Resolves an entry whose address is an alias. `via` replaces its ProxyJump. Raises BadInput."""
+    given = msgspec.convert(settings, _Entry)
+    path = resolve_path(folder, given.ssh_config or "")
+    try:
+        found = paramiko.SSHConfig.from_text(_with_includes(path)).lookup(given.address)
+        entry = msgspec.convert({**_config_settings(found, folder), **settings, "address": found["hostname"]}, _Entry)
+        earlier, _, last = (via or found.get("proxyjump", NONE)).rpartition(",")
+        hop = urlsplit(f"ssh://{last.removeprefix('ssh://')}")
+        alias = re.sub(r"^.*@|:\d+$", "", hop.netloc)  # `hostname` would be in lower case
+        jump_settings = {"name": "jump-host", "address": alias, "user": hop.username, "port": hop.port}
+    except (OSError, ValueError, paramiko.SSHException) as error:
+        raise BadInput(f"'ssh-config' {path} cannot be read: {getattr(error, 'strerror', error)}") from error
+    if found.get("proxycommand"):
+        raise BadInput(f"{path} gives {given.address} a ProxyCommand, which is not supported: use ProxyJump")
+    if depth > MAX_NESTING:
+        raise BadInput(f"the ProxyJump settings of {path} form a loop")
+    _check_entry(entry)
+    host = replace(_resolved(entry, folder, found.get("hostkeyalias")), ssh_config=(str(path), given.address))
+    if last == NONE:
+        return host
+    jump_settings |= {"ssh-config": given.ssh_config, "known-hosts": given.known_hosts}
+    jump = _configured_host({name: value for name, value in jump_settings.items() if value}, folder, depth + 1, earlier)
+    return replace(host, jump=replace(jump, client_key=jump.client_key or host.client_key))
+
+
+def _config_settings(found: Mapping[str, Any], folder: Path) -> dict[str, Any]:
+    """Translates a host's SSH options into the inventory's settings. Of several files, the first that exists counts."""
+    settings = {"user": found.get("user", ROOT), "port": int(found.get("port", SSH_PORT))}
+    files = {"key": found.get("identityfile", []), "known-hosts": found.get("userknownhostsfile", "").split()}
+    for name, paths in files.items():
+        if paths:
+            settings[name] = next((path for path in paths if resolve_path(folder, path).exists()), paths[0])
+    return settings
+
+
+def _with_includes(path: Path, depth: int = 0) -> str:
+    """Reads a configuration with the files that it includes, which paramiko would ignore."""
+    if depth > MAX_NESTING:
+        raise ValueError("its Include lines form a loop")
+    lines, section = [], "Host *"
+    for line in path.read_text("utf-8", "replace").splitlines():
+        keyword, *arguments = re.split(r"[\s=]+", line.strip())
+        if keyword.lower() in ("host", "match"):
+            section = line
+        if keyword.lower() != "include":
+            lines.append(line)
+            continue
+        for pattern in arguments:
+            for name in sorted(glob(str(resolve_path(Path.home() / ".ssh", pattern.strip('"'))))):
+                lines += [_with_includes(Path(name), depth + 1), section]
+    return "\n".join(lines)
 
 
 # Loads the host keys and login keys of an inventory. Errors are clauses, to which the caller adds the location.

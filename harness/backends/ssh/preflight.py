@@ -2,15 +2,22 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+import asyncio
+import re
+import shlex
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import cache
 from typing import Final
 
 from raftstorm.harness.backends.control.ssh import SshControl
 from raftstorm.harness.backends.prerequisites import check_script, describe_missing
+from raftstorm.harness.backends.ssh.connections import HostConnections
 from raftstorm.harness.backends.ssh.inventory import FOLDER, Host
+from raftstorm.harness.backends.uncancellable_tasks import gather_all
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.shell.firewall import PREROUTING_CHAIN
+from raftstorm.harness.shell.firewall import INPUT_CHAIN, PREROUTING_CHAIN
 from raftstorm.harness.shell.server import error_summary
 
 PYTHON: Final = (3, 11)
@@ -18,6 +25,15 @@ TOOLS: Final = ("tar", "setsid", "tail", "env")
 PACKET_FILTER: Final = ("iptables", "iptables-restore")
 QUEUES_TEST: Final = {"iptables' table raw (for packets faults)": PREROUTING_CHAIN.listing}
 """Checked before the host is claimed, since a claim with queues makes the cleanup look at that table."""
+_FAULT_NEEDS: Final = (
+    ("iptables", "command -v iptables", ("network", "packets", "resets")),
+    ("the permission to use iptables (CAP_NET_ADMIN)", INPUT_CHAIN.listing, ("network", "packets", "resets")),
+    ("iptables' table raw", PREROUTING_CHAIN.listing, ("packets",)),
+    ("iproute2", "command -v ss && command -v ip", ("resets",)),
+    ("/dev/fuse", "[ -c /dev/fuse ] && : < /dev/fuse", ("power", "disks")),
+    ("the permission to mount (CAP_SYS_ADMIN)", "unshare --mount true", ("power", "disks")),
+)
+"""What a host may lack, a test for it, and the capabilities that need it."""
 ROOT_BASE: Final = "/var/lib/raftstorm"
 _USER_BASE: Final = ".raftstorm"
 _FACTS: Final = """\
@@ -25,6 +41,7 @@ echo "machine=$(uname -m)"
 echo "kernel=$(uname -s)"
 echo "uid=$(id -u)"
 echo "home=$HOME"
+echo "path=$PATH"
 echo "ports=$(cat /proc/sys/net/ipv4/ip_local_port_range)"
 python3 -S -E -c 'import sys; print("python=%d.%d" % sys.version_info[:2])' 2>/dev/null"""
 TIMEOUT_S: Final = 20.0
@@ -43,6 +60,7 @@ class HostFacts:
     ports: tuple[int, int]
     """The host's ephemeral port range."""
     missing: str
+    path: str = ""
 
 
 async def query_host(
@@ -54,6 +72,41 @@ async def query_host(
     if result.exit_code != 0:
         raise CannotRun(f"{_describe(host)} does not run commands as {_effective_user(host)}: {error_summary(result)}")
     return _parse_facts(result.stdout, describe_missing(wanted, result.stdout))
+
+
+@cache
+def missing_capabilities(hosts: tuple[Host, ...]) -> dict[str, str]:
+    """Asks hosts with root access which capabilities they rule out, and why. Raises CannotRun."""
+    tests = check_script({thing: test for thing, test, _ in _FAULT_NEEDS})
+
+    async def ask() -> list[str]:
+        connections = HostConnections(hosts)
+        try:
+            results = await gather_all([each.run(tests, timeout_s=TIMEOUT_S) for each in connections.controls.values()])
+        finally:
+            await connections.close()
+        if any(result.exit_code for result in results):
+            raise CannotRun("A host does not run commands.")
+        return [result.stdout for result in results]
+
+    with ThreadPoolExecutor(1) as thread:  # the caller's thread may have an event loop
+        outputs = thread.submit(asyncio.run, ask()).result()
+    reasons: dict[str, str] = {}
+    for host, output in zip(hosts, outputs, strict=True):
+        for thing, test, capabilities in _FAULT_NEEDS:
+            if describe_missing({thing: test}, output):
+                reasons = dict.fromkeys(capabilities, f"{host.name} lacks {thing}") | reasons
+    return reasons
+
+
+def package_tests(packages: Sequence[str]) -> dict[str, str]:
+    """Returns a prerequisite for each Debian package. A program of that name will do. Hosts without dpkg pass."""
+    installed = "dpkg-query -Wf '${db:Status-Status} ${Package} ${Provides}\\n' | grep ^installed | tr ', ' '\\n'"
+    names = [shlex.quote(re.split("[=/:]", package)[0]) for package in packages]
+    return {
+        f"the package {name}": f"! command -v dpkg-query || command -v {name} || {installed} | grep -Fx {name}"
+        for name in names
+    }
 
 
 def check(facts: HostFacts, host: Host) -> None:
@@ -97,6 +150,7 @@ def _parse_facts(output: str, missing: str) -> HostFacts:
         python=tuple(int(part) for part in values.get("python", "0").split(".")),
         ports=_parse_port_range(values.get("ports", "")),
         missing=missing,
+        path=values.get("path", ""),
     )
 
 

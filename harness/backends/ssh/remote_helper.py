@@ -1,22 +1,23 @@
 """The script that claims, prepares and cleans up an SSH host.
 
-It is sent as text and run by the host's Python, so it uses only the standard library. It prints a JSON result, or a
-one-line error with exit code 1.
+It is sent as text and run by the host's Python, so it uses only the standard library and on_nodes. It prints a JSON
+result, or a one-line error with exit code 1.
 
     claim BASE CLAIM       claims the host; prints null, or the existing claim
     held BASE              prints the existing claim, or null
     make FOLDER USER       creates a directory owned by the user
     ports PORT...          prints the ports that are in use
-    release BASE CLAIM     removes and prints the claim's resources
+    release BASE CLAIM     removes and prints the claim's resources; the run itself adds the argument `owner`
 
 A claim is JSON: `folder` is the run's directory, `chains` the prefix of its iptables chains, and `packets` whether the
-raw table may have some too. Only those chains, the jumps to them, and processes tagged with that directory are touched.
+raw table may have some too. Only those chains, their jumps, and the run's processes, disk and service are touched.
 Version 0.1.0 may also have left network devices with the prefix `devices`, which its own program removes.
 """
 
 from __future__ import annotations
 
 import json
+import math
 import os
 import pwd
 import re
@@ -31,14 +32,16 @@ import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
 
-RUN_VARIABLE = "RAFTSTORM_RUN"
+from raftstorm.harness.on_nodes.server_processes import Process, run_processes
+from raftstorm.harness.on_nodes.service import BorrowedService, mounts
+
 LOCK = "claim"
 CHAINS = re.compile(r"raftstorm-[0-9a-f]+-")
 DEVICES = re.compile(r"rs[0-9a-f]+-")
 SHAPER = "state/packets.pyz"
 INTERFACES = "/sys/class/net"
 ATTEMPTS = 20
-KILL_TIMEOUT_S = 5.0
+KILL_TIMEOUT_S = 10.0
 POLL_INTERVAL_S = 0.005
 
 
@@ -94,7 +97,7 @@ def port_in_use(port: int) -> bool:
         return False
 
 
-def release(base: str, text: str) -> dict[str, list[str]]:
+def release(base: str, text: str, caller: str = "") -> dict[str, list[str]]:
     """Removes a claim's resources. The claim goes last, so that an interrupted cleanup can be repeated."""
     record = json.loads(text)
     prefix = record.get("devices")
@@ -105,56 +108,62 @@ def release(base: str, text: str) -> dict[str, list[str]]:
         )
     if held(base) != text:
         return {"processes": [], "chains": [], "devices": [], "folders": []}
+    service, used_until = BorrowedService(f"{record['folder']}/state"), math.inf
+    if service.record and caller != "owner":
+        used_until = service.last_use()
+    if service.record and used_until == math.inf:
+        service.stop()
     killed = kill_run(record["folder"])
+    unmount_disk(service.record.get("data_directory", f"{os.path.realpath(record['folder'])}/data"), record["folder"])
     devices = remove_devices(record["folder"], prefix) if prefix and record.get("packets") else []
     tables = ("filter", "raw") if record.get("packets") else ("filter",)
-    chains = [chain for table in tables for chain in remove_chains(record["chains"], table)]
+    chains = remove_run_chains(record["chains"], tables) if record.get("firewall", True) else []
+    notes = service.reset(used_until, by_owner=caller == "owner") if service.record else []
     folders = [record["folder"]] if os.path.isdir(record["folder"]) else []
     for folder in folders:
         shutil.rmtree(folder)
     os.unlink(f"{base}/{LOCK}")
     with suppress(OSError):  # it contains other files
         os.rmdir(base)
-    return {"processes": killed, "chains": chains, "devices": devices, "folders": folders}
+    removed = {"processes": killed, "chains": chains, "devices": devices, "folders": folders}
+    return {**removed, "notes": notes} if notes else removed
+
+
+def unmount_disk(path: str, folder: str) -> None:
+    if mounts().get(path) == "raftstorm" and os.path.isdir(f"{folder}/data-store"):
+        subprocess.run(["umount", "--lazy", "--no-canonicalize", path], check=True)
 
 
 def kill_run(folder: str) -> list[str]:
-    """Kills the run's processes until none is left, since they may be forking."""
-    tag, killed = f"{RUN_VARIABLE}={folder}".encode(), set()
+    """Kills the run's processes. All are stopped first, since a dead parent no longer leads to its children."""
+    stopped: dict[int, Process] = {}
     deadline = time.monotonic() + KILL_TIMEOUT_S
-    while found := tagged_pids(tag):
-        if time.monotonic() > deadline:
-            raise OSError(f"the processes {', '.join(map(str, found))} survive SIGKILL")
-        killed |= set(kill_and_wait(found, tag, deadline))
-    return [str(pid) for pid in sorted(killed)]
+    while time.monotonic() < deadline and (
+        found := [each for each in run_processes(folder) if each.pid not in stopped]
+    ):
+        for process in found:
+            process.send(signal.SIGSTOP)
+            stopped[process.pid] = process
+    kill_and_wait(stopped.values(), deadline)
+    if survivors := [str(pid) for pid, process in stopped.items() if process.state_now() not in "ZX"]:
+        raise TimeoutError(f"the processes {', '.join(survivors)} survive SIGKILL")
+    late = kill_run(folder) if stopped else []  # one may have been forking when it was stopped
+    return [*map(str, sorted(stopped)), *late]
 
 
-def kill_and_wait(pids: Iterable[int], tag: bytes, deadline: float) -> list[int]:
-    """Kills the processes that have the run's tag, waits for them, and returns their pids."""
-    pidfds = [(pid, open_pidfd(pid)) for pid in pids]
+def kill_and_wait(processes: Iterable[Process], deadline: float) -> None:
+    """A pidfd rules out pid reuse between the check and the signal. Before Linux 5.3, a tiny race remains."""
+    pidfds = {process: open_pidfd(process.pid) for process in processes}
     try:
-        killed = [(pid, pidfd) for pid, pidfd in pidfds if kill(pid, pidfd, tag)]
-        for pid, pidfd in killed:
+        current = [(process.pid, pidfd) for process, pidfd in pidfds.items() if process.state_now() != "X"]
+        for pid, pidfd in current:
+            with suppress(ProcessLookupError, PermissionError):
+                send_sigkill(pid, pidfd)
+        for pid, pidfd in current:
             wait_for_exit(pid, pidfd, deadline)
-        return [pid for pid, _ in killed]
     finally:
-        for _, pidfd in pidfds:
-            if pidfd is not None:
-                os.close(pidfd)
-
-
-def kill(pid: int, pidfd: int | None, tag: bytes) -> bool:
-    """Kills a process if it has the run's tag, and returns True if it did.
-
-    The pidfd rules out pid reuse between the check and the signal. Without one (before Linux 5.3) a tiny race remains.
-    """
-    try:
-        if tag not in environment(pid):
-            return False
-        send_sigkill(pid, pidfd)
-        return True
-    except ProcessLookupError:
-        return False
+        for pidfd in filter(None, pidfds.values()):
+            os.close(pidfd)
 
 
 def open_pidfd(pid: int) -> int | None:
@@ -197,21 +206,6 @@ def has_threads(pid: int) -> bool:
         return False
 
 
-def tagged_pids(tag: bytes) -> list[int]:
-    """Returns the other processes that have the run's tag in their environment."""
-    pids = (int(name) for name in os.listdir("/proc") if name.isdecimal())
-    return [pid for pid in pids if pid != os.getpid() and tag in environment(pid)]
-
-
-def environment(pid: int) -> list[bytes]:
-    """Returns a process's environment. It is empty if the process has exited or belongs to another user."""
-    try:
-        with open(f"/proc/{pid}/environ", "rb") as file:
-            return file.read().split(b"\0")
-    except OSError:
-        return []
-
-
 def remove_devices(folder: str, prefix: str) -> list[str]:
     """Removes the network devices left by version 0.1.0, and returns the affected peers."""
     program = f"{folder}/{SHAPER}"
@@ -225,7 +219,16 @@ def remove_devices(folder: str, prefix: str) -> list[str]:
     return sorted(json.loads(result.stdout)["counts"])
 
 
-def remove_chains(prefix: str, table: str) -> list[str]:
+def reset_prefix(prefix: str) -> str:
+    """Returns the prefix of the chains of connection faults, which healing must not take for a partition's."""
+    return prefix.replace("-", ".", 1)
+
+
+def remove_run_chains(prefix: str, tables: Iterable[str]) -> list[str]:
+    return [chain for table in tables for chain in remove_chains((prefix, reset_prefix(prefix)), table)]
+
+
+def remove_chains(prefix: str | tuple[str, ...], table: str) -> list[str]:
     if os.geteuid() != 0 or shutil.which("iptables") is None:
         return []
     rules = [shlex.split(line) for line in iptables("-t", table, "-S").splitlines()]

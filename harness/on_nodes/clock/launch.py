@@ -81,6 +81,8 @@ def _start_daemon(directory: str, attach: Callable[[], Tracer]) -> None:
             log = os.open(f"{directory}/{LOG}", os.O_RDWR | os.O_APPEND | os.O_CREAT, 0o644)
             for descriptor in range(3):
                 os.dup2(log, descriptor)
+            with open("/proc/self/comm", "w") as name:
+                name.write("raftstorm-clock")  # see TRACER in server_processes.py
             _trace(attach, theirs)
     except Exception as error:
         sys.excepthook(type(error), error, error.__traceback__)

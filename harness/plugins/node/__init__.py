@@ -112,6 +112,8 @@ class Node:
     """In a run with client faults, all nodes by name as each group of clients reaches them."""
     client_group: str = ""
     """The group whose view this is, if it is one of `client_views`."""
+    command: list[str] = field(default_factory=list, compare=False, repr=False)
+    """The variables and arguments with which the server was last started."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""

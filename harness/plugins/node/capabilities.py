@@ -91,6 +91,12 @@ class Processes(Protocol):
 
 
 @runtime_checkable
+class NoticesSupervisors(Protocol):
+    async def wait_for_supervisor(self, names: Collection[str]) -> bool:
+        """Returns True once something else has restarted one of these stopped servers, or False if nothing can."""
+
+
+@runtime_checkable
 class KillsChildren(Protocol):
     """An optional part of `Processes`."""
 

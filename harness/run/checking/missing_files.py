@@ -106,6 +106,7 @@ class RunMetadata(msgspec.Struct):
     """Each node's final state, if the system reports it."""
     exits: list[ServerExit] | None = None
     """The exits of the servers, on backends where the run watched for them."""
+    omitted_faults: dict[str, list[str]] = {}
     manual_faults: dict[str, dict[str, Any] | None] = {}
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
 
@@ -126,6 +127,7 @@ class RunMetadata(msgspec.Struct):
             simulated=self.simulation is not None,
             chosen_faults=experiment.schedule is not None or bool(self.manual_faults),
             omitted_workloads=[str(name) for name in requested if name not in experiment.workload],
+            omitted_faults=self.omitted_faults,
             delay=self.scheduling_delay,
             steps=self._steps(experiment),
             recovery=self.recovery or self._earlier_recovery_terms(),

@@ -70,8 +70,11 @@ def _check_backend(experiment: Experiment, backend: type[Backend], system: Syste
             raise BadInput(error.format(experiment.cluster))
     if traits(system).client_only and not backend.provides_servers:
         raise BadInput(
-            f"--system {experiment.system} defines only a client: add --compose FILE to provide its servers."
+            f"--system {experiment.system} defines only a client: add --compose FILE to provide its servers. To start "
+            "them on SSH hosts or on this machine, see `raftstorm docs adding-a-system`."
         )
+    if traits(system).host_service and "inventory" not in backend.accepts:
+        raise BadInput(f"--system {experiment.system} is a service of SSH hosts: add --cluster ssh --inventory FILE.")
     if backend.simulated:
         return
     for key in SIMULATOR_OPTIONS:

@@ -20,7 +20,7 @@ from raftstorm.harness.plugins.declarations import (
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import supported_workloads
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response, Status, Traits
-from raftstorm.harness.shell.server import node_pid
+from raftstorm.harness.shell.server import is_still_running
 from raftstorm.harness.systems.base_system import BaseSystem
 from raftstorm.harness.systems.custom import operations
 from raftstorm.harness.systems.custom.membership import VARIANTS, ClientMembership, changes_members
@@ -131,7 +131,7 @@ class ClientSystem(BaseSystem):
         hook = asyncio.create_task(run_hook(self._errors, "after_start", [node], self.startup_timeout_s))
         try:
             while not (await asyncio.wait([hook], timeout=PID_POLL_INTERVAL_S))[0]:
-                if await node_pid(self, node) != pid:
+                if not await is_still_running(self, node, pid):
                     return
             hook.result()
         finally:

@@ -230,7 +230,9 @@ def on_hosts(check: Check) -> None:
         before = machines.states()
         name = f"test-conformance-{uuid4().hex[:8]}"
         inventory = read_inventory(machines.inventory())
-        asyncio.run(_check(_on_processes(HostsCluster(name, inventory, needs=load_backend("ssh").capabilities)), check))
+        needs = load_backend("ssh").capabilities
+        cluster = HostsCluster(name, inventory, needs=needs, faulty_disks=not fuse_check.is_missing())
+        asyncio.run(_check(_on_processes(cluster), check))
         changes = machines.changes(before)
         assert not changes, changes
 

@@ -23,7 +23,7 @@ from raftstorm.harness.nemesis.partition import FAULT as PARTITION
 from raftstorm.harness.nemesis.process import KILL, PAUSE
 from raftstorm.harness.plugins.fault import Injection
 from raftstorm.harness.plugins.node.capabilities import Evidence
-from raftstorm.harness.shell.connection_faults import SILENT_CHAIN, ShellResets
+from raftstorm.harness.shell.connection_faults import ShellResets
 from raftstorm.harness.shell.firewall import INPUT_CHAIN
 from tests.end_to_end.conformance.checks import off_by_s
 from tests.end_to_end.conformance.sites import FAULT, NAMES, Check, Site, on_one, verified
@@ -130,7 +130,7 @@ async def connections(site: Site) -> None:
         assert seen.strip() == expected
     await site.shell("n2", f"kill {server.strip()}")
     for node in ("n1", "n2"):  # the other tests share the cluster, whose own connections have died too
-        await site.shell(node, INPUT_CHAIN.removal(SILENT_CHAIN.format(fault="r3")))
+        await site.shell(node, INPUT_CHAIN.removal("raftstorm.silent-r3"))
         assert "REJECT" not in await site.shell(node, INPUT_CHAIN.listing)
     await site.verify()
 

@@ -70,6 +70,11 @@ class Machine:
         await self.site.world.sleep(self.slowness_s + (PINGING_S if "measure" in command else 0.0))
         if not self.reachable:
             raise ControlError(f"{self.name}: the connection is gone")
+        if "def signal_server" in command:
+            action, _, pid = command.split()[-3:]
+            command = f"kill -{action} {pid}; /proc/{pid}/"
+        elif command.endswith("then echo yes; fi"):  # the server is one process, which node-start has started
+            return CommandResult(0, "", "")
         return CommandResult(0, self._respond(command, input.decode(errors="replace")), "")
 
     async def read_file(self, path: str) -> bytes:

@@ -40,7 +40,7 @@ def test_all_omits_network_faults_without_root() -> None:
     options = {"cluster": "ssh", "inventory": "hosts.toml", "nemesis": "all"}
     without = set(build_experiment(options).nemesis)
     write('user = "ann"\nbecome = "sudo"')
-    assert set(build_experiment(options).nemesis) - without == {"partition", "packets"}
+    assert set(build_experiment(options).nemesis) - without == {"partition", "packets", "reset", "power", "disk"}
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_all_omits_network_faults_without_root() -> None:
         ),
         ([*HERE, "--nodes", "4"], "4 nodes need one host each, but the inventory hosts.toml has only 3."),
         ([*HERE, "--image", "x"], "--image only applies to containers, which --cluster ssh does not use."),
-        ([*HERE, "--nemesis", "power"], "--cluster ssh cannot do power faults"),
+        ([*HERE, "--nemesis", "memory"], "--cluster ssh cannot do memory faults"),
         (
             ["--cluster", "ssh", "--inventory", "nowhere.toml"],
             "The inventory nowhere.toml cannot be read: No such file",
@@ -77,9 +77,7 @@ def test_bad_input(arguments: list[str], message: str, capsys: pytest.CaptureFix
 @pytest.mark.parametrize("kind", ["partition", "packets"])
 def test_network_faults_need_root(kind: str) -> None:
     write('user = "ann"')
-    message = (
-        f"--cluster ssh cannot do {kind} faults: packet filters require root, and h1 is given neither the user root"
-    )
+    message = f"--cluster ssh cannot do {kind} faults here: packet filters require root, and h1 is given neither"
     with pytest.raises(BadInput, match=message):
         build_experiment({"cluster": "ssh", "inventory": "hosts.toml", "nemesis": kind})
 

@@ -192,3 +192,34 @@ def test_documented_example(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> 
 def test_missing_file() -> None:
     with pytest.raises(BadInput, match=r"The inventory /nowhere/hosts\.toml cannot be read: No such file"):
         read_inventory("/nowhere/hosts.toml")
+
+
+def configured(folder: Path, config: str, settings: str = "") -> Inventory:
+    (folder / "known").write_text(f"10.0.0.* {public_text(HOST_KEY)}\n")
+    (folder / "config").write_text(f"{config}\nHost *\nUserKnownHostsFile {folder}/known\n")
+    return read(folder, f'ssh-config = "config"\n[[host]]\nname = "db"\n{settings}')
+
+
+def test_ssh_config(tmp_path: Path) -> None:
+    (tmp_path / "id").write_text(private_text(CLIENT_KEY))
+    (tmp_path / "gates").write_text("Host Gate\nHostName 10.0.0.8\nUser bob\n")
+    config = f"Include {tmp_path}/gat*\nHost db\nHostName 10.0.0.1\nUser ann\nPort 23\nIdentityFile {tmp_path}/id\n"
+    [host] = configured(tmp_path, f"{config}ProxyJump Gate,eve@10.0.0.9:24", "port = 25").hosts
+    hops = [(each.user, each.address, each.port) for each in (host, host.jump, host.jump.jump)]
+    assert hops == [("ann", "10.0.0.1", 25), ("eve", "10.0.0.9", 24), ("bob", "10.0.0.8", 22)]
+    assert (host.client_key, host.peer_address) == (CLIENT_KEY, "10.0.0.1")
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("ProxyJump db", "form a loop"),
+        ("ProxyJump unknown", "no host key of unknown"),
+        ("ProxyCommand nc %h %p", "use ProxyJump"),
+        ("Port many", "cannot be read"),
+        ("nonsense", "cannot be read"),
+    ],
+)
+def test_bad_ssh_config(tmp_path: Path, line: str, message: str) -> None:
+    with pytest.raises(BadInput, match=message):
+        configured(tmp_path, f"Host db\nHostName 10.0.0.1\n{line}")

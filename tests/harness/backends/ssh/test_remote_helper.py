@@ -16,7 +16,7 @@ from pathlib import Path
 
 import pytest
 
-from raftstorm.harness.backends.ssh import remote_helper
+from raftstorm.harness.backends.ssh import host_lock, remote_helper
 from raftstorm.harness.plugins.node.layout import under
 
 CHAINS = "raftstorm-abc123-"
@@ -244,6 +244,6 @@ def test_ports() -> None:
     ],
 )
 def test_as_a_program(words: list[str], code: int, out: str, err: str) -> None:
-    source = Path(remote_helper.__file__).read_bytes()
+    source = host_lock._SOURCE
     done = subprocess.run([sys.executable, "-S", "-E", "-", *words], input=source, capture_output=True)
     assert (done.returncode, done.stdout.decode(), done.stderr.decode()) == (code, out, err)

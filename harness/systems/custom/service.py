@@ -1,0 +1,77 @@
+"""A system whose servers are installed on SSH hosts, and run by their service manager."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping
+from typing import Any, Final
+
+from raftstorm.harness.errors import BadInput, ServerEnded
+from raftstorm.harness.plugins.node import Node
+from raftstorm.harness.plugins.system import Service
+from raftstorm.harness.shell.server import log_path, log_tail, run_checked, server_pid, service_command, state_file
+from raftstorm.harness.systems.custom.system import ClientSystem
+
+PID_TIMEOUT_S: Final = 15
+"""How long a service may take to write its pid file after its start command has returned."""
+
+
+class ServiceSystem(ClientSystem):
+    """Wraps a `Client` class for a service of the SSH hosts. Each run starts it, stops it and removes its data."""
+
+    start_command = ""
+    stop_command = ""
+    pid_file = ""
+    pid_command = ""
+    """Prints the main pid of a service that has no `pid_file`."""
+    data_directory = ""
+    """It must be empty or missing before a run."""
+    log_file = ""
+    log_command = ""
+    """Keeps printing the new log lines of a service that has no `log_file`."""
+    stop_grace_period_s = 30.0
+
+    @property
+    def host_service(self) -> Service:
+        # A client's own `data_directory` is that of its image.
+        data = type(self).data_directory or self.data_directory
+        return Service(self.stop_command, self.pid_file, self.pid_command, data, self.log_file, self.log_command)
+
+    def check(self, options: Mapping[str, Any]) -> None:
+        super().check(options)
+        required = "start_command", "stop_command", "pid_file or pid_command", "data_directory"
+        for names in (*required, "log_file or log_command"):
+            values = [value for name in names.split(" or ") if (value := getattr(self, name))]
+            if len(values) != 1 or not isinstance(values[0], str):
+                raise BadInput(f"{type(self).__name__} must set {names} to one string.")
+        for name in ("pid_file", "data_directory", "log_file"):
+            if (path := getattr(self.host_service, name)) and not path.startswith("/"):
+                raise BadInput(f"{name} of {type(self).__name__} must be an absolute path, not {path!r}.")
+
+    async def replace_file(self, node: Node, path: str, text: str) -> None:
+        """Writes a file on the host, such as the service's configuration. The original is restored after the run."""
+        await run_checked(node, f"write {path}", service_command(node, "replace_file", path), text.encode())
+
+    async def start(self, node: Node) -> int:
+        node.command[:] = ["sh", "-c", self.start_command]
+        is_settled = f'[ -e {state_file(node, "service.failed")} ] || [ -n "$({service_command(node, "pid")})" ]'
+        wait = f"timeout {PID_TIMEOUT_S} sh -c {shlex.quote(f'until {is_settled}; do sleep 0.1; done')}; true"
+        launch = self._launch_command(node, f"sh -c {shlex.quote(self.start_command)} || exit; {wait}")
+        await run_checked(node, "start the service", launch)
+        if (pid := await server_pid(node)) is None:
+            problem = f"{self.pid_file or self.pid_command} names no running process"
+            raise ServerEnded(node.name, f"{problem}\n{await log_tail(node)}")
+        return pid
+
+    async def pid(self, node: Node) -> int | None:
+        if (pid := await server_pid(node)) is not None:
+            return pid
+        # A supervisor may have restarted it. The new process then needs a node-parent, which records its exit.
+        is_down = f'[ -z "$({service_command(node, "pid")})" ]'
+        await run_checked(node, "find the service", f"{is_down} || {{ {self._launch_command(node, 'true')}; }}")
+        return await server_pid(node)
+
+    def _launch_command(self, node: Node, script: str) -> str:
+        layout = node.layout
+        start = [f"{layout.tools}/node-start", layout.state, log_path(node), str(layout.client_port)]
+        return f"cd / && flock -o {layout.state} sh {shlex.join([*start, 'sh', '-c', script])} || [ $? = 1 ]"
