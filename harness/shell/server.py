@@ -242,4 +242,4 @@ async def run_checked(node: Node, action: str, command: str, data: bytes = b"") 
 
 
 def error_summary(result: CommandResult) -> str:
-    return " / ".join(result.stderr.split("\n")).strip(" /") or f"exit code {result.exit_code}, no output."
+    return " / ".join(result.stderr.strip().split("\n")) or f"exit code {result.exit_code}, no output."
