@@ -71,7 +71,9 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     for number in range(plan.experiment.runs):
         seeded, folder = dispatch.create_run(plan, number)
         progress = Progress()
-        verdict, interrupted = dispatch.execute(seeded, folder, progress, PlainDisplay(progress, Console(quiet=True)))
+        verdict, interrupted = dispatch.execute(
+            seeded, folder, progress, PlainDisplay(progress, Console(quiet=True)), keep_data=True
+        )
         if verdict.get("not_kept"):
             raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
         first_run_by_verdict.setdefault(Verdict(verdict["verdict"]), folder)

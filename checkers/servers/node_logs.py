@@ -32,18 +32,18 @@ FATAL: Final = {
     r"|^# A fatal error has been detected by the Java Runtime Environment",
     "fatal-signal": rf"\b(?:[Gg]ot|crashed by|terminated by|[Ff]atal) signal:? {_CRASH_SIGNAL}",
     "fatal-message": r'"s":"F",|\bPANIC:  ',  # the highest severities of MongoDB and PostgreSQL, which then abort
-    "assertion": r"\b[Aa]ssertion [`'\"].*[`'\"] failed\b|^Assertion failed\b",
+    "assertion": r"\b[Aa]ssertion [`'\"].{,500}[`'\"] failed\b|^Assertion failed\b",
     "sanitizer": r"\b(?:Address|Leak|Memory)Sanitizer\b",
 }
 """Lines that a process writes as it dies, or that its parent writes about it."""
 SUSPICIOUS: Final = {
     "critical": r"\bCRITICAL\b",
     "traceback": r"^\s*Traceback \(most recent call last\)",
-    "go-stack": r"^goroutine \d+ \[running\]|\bpanic\b.*\bruntime error\b",
+    "go-stack": r"^goroutine \d+ \[running\]|\bpanic\b.{,200}\bruntime error\b",
     "data-race": r"^WARNING: DATA RACE|\bWARNING: ThreadSanitizer: data race\b",
     "rust-panic": r"\bthread '[^']*'(?: \(\d+\))? panicked at\b",
     "java-exception": r"^Exception in thread \"|\bjava\.lang\.(?:OutOfMemoryError|StackOverflowError|AssertionError)\b",
-    "undefined-behavior": r"\bUndefinedBehaviorSanitizer\b|\bruntime error: .*(?:overflow|null pointer)",
+    "undefined-behavior": r"\bUndefinedBehaviorSanitizer\b|\bruntime error: .{,200}(?:overflow|null pointer)",
     "erlang-crash": r"=CRASH REPORT====|\bCRASH REPORT Process\b",
     "unhandled-exception": r"^Unhandled exception[.:]|\bUnhandledPromiseRejection\b"
     r"|^Uncaught \w*(?:Error|Exception)\b",

@@ -39,7 +39,7 @@ from raftstorm.checkers.fault_effects import (
     declared_effects,
     effects_of,
 )
-from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash
+from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash, last_words
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 ORDERLY_CODES: Final = (None, 0, 137, 143)
@@ -109,12 +109,14 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
             return f"was terminated by signal {self.code - _SIGNALLED} (SIG{_SIGNALS[self.code - _SIGNALLED]})"
         return f"exited with code {self.code}"
 
-    @property
-    def silent_site(self) -> str:
-        """Takes the place of `Crash.site` if the log shows no error.
+    def silent_site(self, log: Sequence[str]) -> str:
+        """Takes the place of `Crash.site` if no error was recognized. An unusual last line may be one all the same.
 
         The text differs on purpose from that of earlier releases, which recognized fewer errors."""
-        return f"exit code {self.code} without an error message" if self.code and not self.signalled else self.how
+        if not self.code or self.signalled:
+            return self.how
+        words = last_words(log or self.log)
+        return f"exit code {self.code} " + (f"after logging {words}" if words else "without an error message")
 
     def crash(self, log: Sequence[str] = ()) -> Crash | None:
         """Returns the reason for the exit. `log` is a longer part of the process's log than its last lines."""
@@ -261,7 +263,7 @@ def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
     return not (exited.expected or causes or is_retried_start)
 
 
-def _split_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
+def split_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterator[tuple[ServerExit, list[str], int]]:
     """Yields each exit, the lines that its process logged, and the number of lines before those.
 
     All processes of a node write to one log. It is cut after the last lines that were recorded with each exit."""
@@ -274,14 +276,20 @@ def _split_logs(exits: Sequence[ServerExit], logs: Mapping[str, str]) -> Iterato
         yield exited, lines[begin:end], begin
 
 
+def _as_recorded(line: str) -> str:
+    """An exit's record may lack the end of a long line, and its tabs and colours."""
+    line = line[:QUOTED_CHARACTERS]
+    return (line if line.isprintable() else "".join(filter(str.isprintable, line))).strip()[:200]
+
+
 def _end_of_process(exited: ServerExit, lines: Sequence[str], begin: int) -> int:
     """Returns the position after the lines that were recorded with an exit, or `begin` if the log lacks them."""
-    tail = [line.strip() for line in exited.log if line.strip()]
+    tail = [*filter(None, map(_as_recorded, exited.log))]
     if not tail:
         return begin
     recent = deque[str](maxlen=len(tail))
     for number in range(begin, len(lines)):
-        if line := lines[number].strip():
+        if line := _as_recorded(lines[number]):
             recent.append(line)
             if line == tail[-1] and list(recent) == tail:
                 return number + 1
@@ -290,7 +298,7 @@ def _end_of_process(exited: ServerExit, lines: Sequence[str], begin: int) -> int
 
 def process_log(exited: ServerExit, exits: Sequence[ServerExit], log: str) -> list[str]:
     """Returns the part of a node's log that one of its `exits` ends."""
-    return next((lines for each, lines, _ in _split_logs(exits, {exited.node: log}) if each == exited), [])
+    return next((lines for each, lines, _ in split_logs(exits, {exited.node: log}) if each == exited), [])
 
 
 def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Mapping[str, str] | None = None) -> Result:
@@ -303,7 +311,7 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
     warnings |= _supervisor_warning(events)
     anomalies, unknown_reason = [], None
-    for exited, log, lines_before in _split_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
+    for exited, log, lines_before in split_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
         causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
         if is_crash(exited, periods):
             if any(_DISK_FULL in line.lower() for line in exited.log):
@@ -382,7 +390,7 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
         "log_range": [lines_before + 1, lines_before + len(log)],
         "how": exited.how,
         "version_change": _after_upgrade(exited, nemesis).strip(),
-        **(crash.details if crash else {"site": exited.silent_site, "frames": []}),
+        **(crash.details if crash else {"site": exited.silent_site(log), "frames": []}),
     }
     return Anomaly(kind="node-failed", text=exited.describe(_describe_context(exited, nemesis), log), details=details)
 

@@ -20,6 +20,8 @@ import msgspec
 # 1. The text of an error.
 
 MAX_QUOTED_CHARACTERS: Final = 500
+MAX_PARSED_CHARACTERS: Final = 2000
+"""The rest of an error or a frame is not examined, which bounds the time that a pattern can take."""
 MIN_CLAUSE_WORDS: Final = 4
 
 
@@ -45,8 +47,8 @@ def innermost(error: str) -> str:
     """Returns the last message inside a structure of nested errors, or else the whole error.
 
     For `Io { source: Error("disk is full") }`, the result is `disk is full`."""
-    for nested in reversed([*_NESTED.finditer(error)]):
-        before, after = error[: nested.end()], error[nested.end() :]
+    for nested in reversed([*_NESTED.finditer(error, 0, MAX_PARSED_CHARACTERS)]):
+        before, after = error[: nested.end()], error[nested.end() : MAX_PARSED_CHARACTERS]
         message = _without_data(_NESTED_END.split(after, maxsplit=1)[0])
         if _STRUCTURE_START.search(before) and len(message.split()) > 1:
             return message.strip()
@@ -62,7 +64,9 @@ def _without_data(message: str) -> str:
     return before.rpartition(": ")[0] or before
 
 
-_WRAPPER: Final = re.compile(r"[^:]*\b(?:failed to|unable to|cannot|could not|error \w+ing)\b[^:]*: ", re.IGNORECASE)
+_WRAPPER: Final = re.compile(
+    r"(?:^|(?<=:)|(?<=: ))(?>[^:]*\b(?:failed to|unable to|cannot|could not|error \w+ing)\b)[^:]*: ", re.IGNORECASE
+)
 """A clause with which Go programs, among others, wrap an error."""
 _CLAUSE_END: Final = re.compile(r"[:;.!] ")
 
@@ -89,7 +93,7 @@ def short_error(error: str, limit: int = 120) -> str:
 # 2. A crash and its site.
 
 MAX_SITE_CHARACTERS: Final = 200
-_VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
+_VARIABLE: Final = re.compile(r"(?<![\w.])/[\w./-]+|'[^'\s]*'|(?:\b[a-f]{8,}\b|\b\w*\d\w*)(?:[-+:., ]+\w*\d\w*)*")
 """Absolute paths, quoted names, and runs of numbers, addresses and ids."""
 
 
@@ -100,6 +104,8 @@ class Crash(NamedTuple):
     """The number of log lines that belong to this crash and need no report of their own."""
     frames: Sequence[str] = ()
     """The top of the stack, innermost first."""
+    start: int = -1
+    """Where `last_crash` found its first line, counted from the end of the log."""
 
     @property
     def details(self) -> dict[str, object]:
@@ -111,7 +117,7 @@ class Crash(NamedTuple):
     def site(self) -> str:
         """Identifies the crash across runs and commits: "no entry 17" at log.go:42 is "no entry # at log.go"."""
         error = innermost(self.error.removesuffix(" [recovered]"))  # Go adds this to a panic that was raised again
-        error = _VARIABLE.sub("#", error).strip()
+        error = _VARIABLE.sub("#", error[:MAX_PARSED_CHARACTERS]).strip()
         error = re.sub(r'"[^"]*"', _mask_quoted_data, error)
         while len(error) > MAX_SITE_CHARACTERS:  # cut it at a word boundary
             error = error[:MAX_SITE_CHARACTERS].rpartition(" ")[0]
@@ -159,7 +165,7 @@ def _parse_python(lines: Sequence[str]) -> Crash | None:
     crash = None
     frames: list[str] = []
     for index, line in enumerate(lines[start:], start):
-        if frame := _PYTHON_FRAME.fullmatch(line):
+        if frame := _PYTHON_FRAME.fullmatch(line, 0, MAX_PARSED_CHARACTERS):
             path, line_number, function = frame.groups()
             frames.insert(0, f"{_short_path(path)}:{line_number} in {function}")
         elif frames and _is_unindented(line):
@@ -213,20 +219,30 @@ def _go_function(call: str) -> str:
 MAX_NATIVE_FRAMES: Final = 10
 """Frames further down are those of the thread's start."""
 _NATIVE_FRAME: Final = re.compile(
-    # gdb and sanitizers: #1 0x4f2a in flush(int) src/log.cc:17:3
-    r"\s*#\d+ +(?P<address>0x[0-9a-f]+) (?:in )?(?P<function><unknown>|[^\s(]+)(?:.* (?P<file>\S+:\d+)(?::\d+)?$)?"
+    # gdb, glog and sanitizers: #1 0x4f2a in flush(int) src/log.cc:17:3
+    r"\s*(?:#\d+|@) +(?P<address>0x[0-9a-f]+) +"
+    r"(?:in )?(?P<function><unknown>|[^\s(]+)(?:.* (?P<file>\S+:\d+)(?::\d+)?$)?"
     # glibc: ./server(flush+0x1c) [0x4f2a]
-    r"|\S+\((?P<symbol>[^()+]*)(?:\(.*\))?\+0x[0-9a-f]+\) ?\[(?P<bracketed>0x[0-9a-f]+)\]"
+    r"|[^\s(]+\((?P<symbol>[^()+]*)(?:\(.*\))?\+0x[0-9a-f]+\) ?\[(?P<bracketed>0x[0-9a-f]+)\]"
 )
+_SIGNAL_RETURN: Final = re.compile(r"_*(?:sigaction|restore_rt|sigtramp|kernel_rt_sigreturn|killpg)")
+"""The frame between a signal's handler and the code that it interrupted."""
+
+
+def _native_frame(line: str) -> re.Match[str] | None:
+    return _NATIVE_FRAME.match(line, 0, MAX_PARSED_CHARACTERS)
 
 
 def _parse_native(error: str, lines: Sequence[str]) -> Crash:
     """Reads a backtrace of glibc, gdb or a sanitizer. Without symbols, it has addresses but no location."""
-    named, addresses = [], []
-    for frame in islice(filter(None, map(_NATIVE_FRAME.match, lines)), MAX_NATIVE_FRAMES):
-        function = frame["function"] or frame["symbol"]
+    named: list[str] = []
+    addresses = []
+    for frame in islice(filter(None, map(_native_frame, lines)), MAX_NATIVE_FRAMES):
+        function = re.sub(r"\+(?:0x)?[0-9a-f]+$", "", frame["function"] or frame["symbol"])
         addresses.append(f"{frame['address'] or frame['bracketed']} (no symbol)")
-        if function and function != "<unknown>" and not _REPORTING_FRAME.search(function):
+        if _SIGNAL_RETURN.fullmatch(function):
+            named = []
+        elif function and function != "<unknown>" and not _REPORTING_FRAME.search(function):
             named.append(f"{_short_path(frame['file'])} in {function}" if frame["file"] else function)
     if named:
         return Crash(error, named[0], frames=named[:MAX_FRAMES])
@@ -244,7 +260,7 @@ def _parse_rust(lines: Sequence[str]) -> Crash | None:
 
 
 _JAVA_THREAD: Final = re.compile(r'Exception in thread "[^"]*" (.+)')
-_JAVA_FRAME: Final = re.compile(r"\s+at (?:\S+/)?(\S+)\((\S+):(\d+)\)")
+_JAVA_FRAME: Final = re.compile(r"\s+at (?:[^\s(]+/)?+([^\s(]+)\((\S+):(\d+)\)")
 
 
 def _parse_java(lines: Sequence[str]) -> Crash | None:
@@ -255,7 +271,7 @@ def _parse_java(lines: Sequence[str]) -> Crash | None:
 def _with_java_frames(error: str, lines: Sequence[str]) -> Crash:
     frames = []
     for line in lines[1 : 1 + MAX_FRAMES]:
-        frame = _JAVA_FRAME.match(line)
+        frame = _JAVA_FRAME.match(line, 0, MAX_PARSED_CHARACTERS)
         if frame is None:
             break
         method, file, line_number = frame.groups()
@@ -266,7 +282,7 @@ def _with_java_frames(error: str, lines: Sequence[str]) -> Crash:
 # 4. Errors in a single log line.
 
 _SEVERE: Final = re.compile(
-    r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|EMER|ERROR|ERR)\b[]:|]*| [CF] \| |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
+    r"\[?\b(?:FATAL|CRITICAL|CRIT|FTL|EMER|ERROR|ERR)\b[]:|]*| [CF] \| | [EF]> |^F\d{4} \S+ +\d+|(?=\b[Ff]atal\b)"
 )
 """The severity of an error, in the common formats of logs."""
 
@@ -307,11 +323,18 @@ MAX_REPORT_LINES: Final = 5000
 """How far from the end of a log a fatal report is looked for."""
 _FATAL_REPORTS: Final = (
     re.compile(r"^(?:panic: |fatal error: ).*"),
-    re.compile(r"(?:Guru Meditation: |\bPANIC:  |==> '.*' is not true|\b[Aa]ssertion .*\bfailed\b|^what\(\): ).*"),
+    re.compile(
+        r"(?:Guru Meditation: |\bPANIC:  |==> '.{,500}' is not true|\b[Aa]ssertion .{,500}\bfailed\b|^what\(\): ).*"
+    ),
     re.compile(r"ERROR: \w+Sanitizer\b.*|\bcrashed by signal\b.*|\bAssertion failure\b.*"),
-    re.compile(r"(?:\b[\w.-]+ )?\b(?:[Gg]ot|[Ff]atal) signal:? (?:4|6|7|8|11)\b"),
+    re.compile(r"(?:\b[\w.-]{1,60}+ )?\b(?:[Gg]ot|[Ff]atal) signal:? (?:4|6|7|8|11)\b"),
 )
 """Lines that a process writes only as it dies, the most informative first. A long report may follow such a line."""
+_SIGNAL_NAME: Final = re.compile(
+    r"(?i:segmentation fault|bus error|illegal instruction)|\bSIG(?:SEGV|ABRT|BUS|ILL|FPE)\b"
+)
+MAX_PREAMBLE_LINES: Final = 100
+"""How many lines, such as the registers, may precede a backtrace."""
 MAX_TRAILING_LINES: Final = 40
 """An exception that is followed by this many lines of log was probably handled."""
 MAX_SHUTDOWN_LINES: Final = 8
@@ -329,16 +352,51 @@ def last_crash(lines: Sequence[str], *, gave_up: bool = False) -> Crash | None:
     lines = lines[-MAX_REPORT_LINES:]
     for pattern in _FATAL_REPORTS:
         for start in reversed(range(len(lines))):
-            if found := pattern.search(lines[start]):
+            if found := pattern.search(lines[start], 0, MAX_PARSED_CHARACTERS):
                 report = lines[start : start + MAX_LINES]
-                return _parse_go(report) or _parse_native(found[0].strip(), report)
+                return (_parse_go(report) or _parse_native(found[0].strip(), report))._replace(start=start - len(lines))
     for start in reversed(range(max(0, len(lines) - MAX_LINES), len(lines))):
         crash = _parse_python(lines[start:]) or _parse_rust(lines[start:]) or _parse_java(lines[start:])
         if crash is not None and len(lines) - start - crash.lines < MAX_TRAILING_LINES:
-            return crash
-    if not lines or not gave_up:
+            return crash._replace(start=start - len(lines))
+    if lines and gave_up and (crash := _last_logged_java_exception(lines[-MAX_LINES:]) or _last_error_line(lines)):
+        return crash
+    return _last_backtrace(lines)
+
+
+def _last_backtrace(lines: Sequence[str]) -> Crash | None:
+    """Reads a native backtrace at the end of a log, however the server has announced it."""
+    frames = [position for position in range(-min(len(lines), MAX_LINES), 0) if _native_frame(lines[position])]
+    if len(frames) < 2 or frames[-1] < -MAX_TRAILING_LINES:
         return None
-    return _last_logged_java_exception(lines[-MAX_LINES:]) or _last_error_line(lines)
+    # Other threads may log between two frames.
+    first = max((later for earlier, later in pairwise(frames) if later - earlier > MAX_FRAMES), default=frames[0])
+    for start in range(first, max(first - MAX_PREAMBLE_LINES, -len(lines)) - 1, -1):
+        if signal := _SIGNAL_NAME.search(lines[start]):
+            return _parse_native(signal[0], lines[first:])._replace(start=start)
+    return _parse_native("backtrace", lines[first:])._replace(start=first)
+
+
+def crash_output(lines: Sequence[str], start: int | None = None) -> list[int]:
+    """Returns the positions of the lines with which a crash's output begins, and of its innermost frames.
+
+    Without a `start`, the lines are those of a process that has exited."""
+    if start is None:
+        crash = last_crash(lines, gave_up=True)
+        start = len(lines) + (crash.start if crash else -1)
+    report = lines[start : start + MAX_LINES]
+    if report and (parsed := parse_crash(report)):
+        frames = max(0, parsed.lines - 2 * MAX_FRAMES)
+    else:
+        frames = next((n for n, line in enumerate(report[:MAX_PREAMBLE_LINES]) if _native_frame(line)), 0)
+    shown = {*range(start - 2, start + 3), *range(start + frames, start + frames + 3 * MAX_FRAMES)}
+    return sorted(position for position in shown if 0 <= position < len(lines))
+
+
+def last_words(lines: Sequence[str]) -> str:
+    """Returns the last message of a process without its variable parts, unless the process had logged that before."""
+    messages = [Crash(_LINE_PREFIX.sub("", bounded(line))).site for line in lines[-MAX_LINES:] if line.strip()]
+    return messages[-1] if messages and messages[-1] not in messages[:-1] else ""
 
 
 def _last_logged_java_exception(lines: Sequence[str]) -> Crash | None:
@@ -349,7 +407,9 @@ def _last_logged_java_exception(lines: Sequence[str]) -> Crash | None:
             # The log message that introduces the chain of exceptions has the severity.
             headings = [lines[n] for n in messages if n < start and not _JAVA_EXCEPTION.match(lines[n])]
             is_error = bool(headings) and _SEVERE.search(headings[-1])
-            return _with_java_frames(exception[1], lines[start:]) if is_error else None
+            return (
+                _with_java_frames(exception[1], lines[start:])._replace(start=start - len(lines)) if is_error else None
+            )
     return None
 
 

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import asyncio
 import secrets
+import signal
 import time
 from collections.abc import Iterator, Mapping
+from contextlib import AsyncExitStack, suppress
 from dataclasses import replace
 from datetime import UTC, datetime
 from itertools import count
@@ -29,6 +31,7 @@ from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.final_restart import durability_notice
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder, create
@@ -39,6 +42,7 @@ if TYPE_CHECKING:
 
 MAX_SEED: Final = 2**31
 """The exclusive upper bound for random seeds."""
+BLOCKED_LOOP_S: Final = 1.0
 SUMMARY_COLUMNS: Final = 76
 """The width of the summary that control clients receive; it fits a standard terminal."""
 
@@ -122,18 +126,34 @@ def _name(experiment: Experiment, number: int) -> str:
     return experiment.name if experiment.runs == 1 else f"{experiment.name}-{number + 1}"
 
 
-def execute(plan: Plan, folder: RunFolder, progress: Progress, display: Display) -> tuple[dict[str, Any], bool]:
-    """Records and checks one run. Returns its verdict and whether the user interrupted it."""
+def execute(
+    plan: Plan, folder: RunFolder, progress: Progress, display: Display, *, keep_data: bool = False
+) -> tuple[dict[str, Any], bool]:
+    """Records and checks one run. Returns its verdict and whether the user interrupted it.
+
+    With `keep_data`, the cluster stays up during the check, so that only a failed run pays for copying its files."""
     # An interactive run ("steered") needs a control socket, unless it replays recorded commands.
     awaits_commands = plan.experiment.steered and plan.commands is None
     if plan.backend.simulated and not awaits_commands:
         with folder.mark_in_progress(), node_loader.use_node_source(plan.experiment):
             return _simulate_and_check(plan, folder, progress, display)
-    with folder.mark_in_progress(), ControlServer(folder.path) as control:
+    with folder.mark_in_progress(), ControlServer(folder.path) as control, asyncio.Runner() as loop:
         runner = _runner_class(plan)(plan, folder, progress, display, control)
-        asyncio.run(_record_until_interrupted(runner, display))
-        control.enter_phase("judging")
-        verdict = _check(folder, progress, display, runner.run)
+        teardown = AsyncExitStack()
+        if keep_data and isinstance(runner, Runner):
+            runner.teardown = teardown
+        try:
+            loop.run(_record_until_interrupted(runner, display))
+            control.enter_phase("judging")
+            verdict = _check(folder, progress, display, runner.run)
+            if keep_data and isinstance(runner, Runner) and verdict["verdict"] == Verdict.INVALID:
+                from raftstorm.results.views.report.page import render  # slow to import
+
+                with abort_on_signal(), refresh_in_background(progress, display), suppress(StoreError):
+                    loop.run(runner.keep_data())
+                    render(folder.path)
+        finally:
+            loop.run(teardown.aclose())
         control.publish(_end_event(verdict, folder))
     return verdict, runner.stopped
 
@@ -248,23 +268,32 @@ async def _record_until_interrupted(runner: Runner | VirtualSession, display: Di
     loop = asyncio.get_running_loop()
     task = asyncio.ensure_future(runner.record())
 
-    def on_first_signal() -> None:
-        if not runner.recording:
-            task.cancel()
-            return
-        display.echo("stopping: healing faults and checking the history so far (interrupt again to abort)")
-        for number in catchable_signals():
-            loop.add_signal_handler(number, on_second_signal)
-        runner.stop()
+    signals_s: list[float] = []
+    is_stopping = False
 
-    def on_second_signal() -> None:
-        for number in catchable_signals():
-            loop.remove_signal_handler(number)
-        task.cancel()
+    def stop() -> None:
+        nonlocal is_stopping
+        if is_stopping or not runner.recording:
+            task.cancel()
+        else:
+            display.echo("stopping: healing faults and checking the history so far (interrupt again to abort)")
+            runner.stop()
+        is_stopping = True
+
+    def abort_if_blocked(number: int, frame: object) -> None:
+        """Unlike `stop`, this runs even while something blocks the event loop."""
+        signals_s.append(time.monotonic())
+        is_blocked = not is_stopping and signals_s[-1] - signals_s[0] > BLOCKED_LOOP_S
+        if is_blocked or len(signals_s) > 2:
+            raise KeyboardInterrupt
 
     for number in catchable_signals():
-        loop.add_signal_handler(number, on_first_signal)
+        loop.add_signal_handler(number, stop)
+        signal.signal(number, abort_if_blocked)
     try:
         await task
     except asyncio.CancelledError:
         raise KeyboardInterrupt from None
+    finally:
+        for number in catchable_signals():
+            loop.remove_signal_handler(number)

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import AbstractContextManager, contextmanager, suppress
 from pathlib import Path
@@ -16,7 +17,8 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.shell.assertion_files import list_outputs
 from raftstorm.harness.shell.server import LOG
-from raftstorm.results.model.logs.lines import DISORDER_NS, find_timestamp
+from raftstorm.results.model.logs.clocks import NS
+from raftstorm.results.model.logs.lines import ARRIVAL_NS, DISORDER_NS, find_timestamp
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
@@ -36,7 +38,7 @@ async def collect_logs(cluster: Cluster, system: System, folder: RunFolder) -> l
     nodes = {node.name for node in cluster.nodes}
     for name, output in outputs.items():
         # Checkers read only node.log, so a supporting service's errors are never blamed on the system.
-        _save(folder.node_folder(name) / (LOG if name in nodes else "service.log"), output)
+        save_log(folder.node_folder(name) / (LOG if name in nodes else "service.log"), output)
     downloads = []
     for node in cluster.nodes:
         backend_has_log = node.server is not None or node.name in outputs
@@ -44,24 +46,26 @@ async def collect_logs(cluster: Cluster, system: System, folder: RunFolder) -> l
     return [path for paths in await asyncio.gather(*downloads) for path in paths]
 
 
-async def collect_log_times(cluster: Cluster, base_ns: int) -> dict[str, list[tuple[int, int]]]:
-    """Returns when the services wrote the lines that have no timestamp, as line numbers and milliseconds of the run."""
+async def collect_log_times(cluster: Cluster, base_ns: int) -> dict[str, list[tuple[int, int | None]]]:
+    """Returns when the services' lines arrived, as line numbers and milliseconds of the run (see `Clock.arrivals`)."""
     logs = await cluster.stamped_logs() if isinstance(cluster, StampsLogs) else {}
     by_service = {name: list(_line_times(output, base_ns)) for name, output in logs.items()}
     return {name: times for name, times in by_service.items() if times}
 
 
-def _line_times(stamped_log: bytes, base_ns: int) -> Iterator[tuple[int, int]]:
-    last_ns = None
+def _line_times(stamped_log: bytes, base_ns: int) -> Iterator[tuple[int, int | None]]:
+    last_ns, year = None, time.gmtime(base_ns / NS).tm_year
     for number, line in enumerate(stamped_log.decode(errors="replace").split("\n"), 1):
         backend_stamp, _, service_text = line.partition(" ")
-        if find_timestamp(service_text) is not None:
+        arrival, own = find_timestamp(backend_stamp), find_timestamp(service_text, year)
+        if arrival is None:
             continue
-        timestamp = find_timestamp(backend_stamp)
-        if timestamp is None:
-            continue
-        if last_ns is None or timestamp.time >= last_ns + DISORDER_NS:  # skips a line that closely follows the last
-            last_ns = timestamp.time
+        if own and own.resolution <= ARRIVAL_NS and abs(arrival.time - own.time) < DISORDER_NS:
+            if last_ns is not None:
+                last_ns = None
+                yield number, None
+        elif last_ns is None or arrival.time >= last_ns + ARRIVAL_NS:
+            last_ns = arrival.time
             yield number, (last_ns - base_ns) // 1_000_000
 
 
@@ -83,16 +87,16 @@ async def _download(node: Node, system: System, folder: RunFolder, *, backend_ha
         also_expected.append("assertions-1.jsonl")
     for name, path in remote_paths.items():
         try:
-            _save(folder.node_folder(node.name) / name, await node.control.read_file(path))
+            save_log(folder.node_folder(node.name) / name, await node.control.read_file(path))
         except RaftstormError as error:
             log.warning("%s of %s was not collected: %s", name, node.name, error)
     with suppress(RaftstormError):  # only a faulty disk has this log, and writes to it only when it fails
         if content := await node.control.read_file(f"{node.layout.logs}/{DISK_LOG}"):
-            _save(folder.node_folder(node.name) / DISK_LOG, content)
+            save_log(folder.node_folder(node.name) / DISK_LOG, content)
     return [f"nodes/{node.name}/{name}" for name in (*also_expected, *remote_paths)]
 
 
-def _save(path: Path, content: bytes) -> None:
+def save_log(path: Path, content: bytes) -> None:
     try:
         make_folder(path.parent)
         write_atomically(path, mask(content, foreign=path.suffix != ".jsonl"))

@@ -5,7 +5,8 @@
 3. Record the history, while the `Coordinator` applies load and faults. A harness error is now stored as `trouble` in
    run.json; the run is still checked, but cannot be valid. A server's crash ends the main phase early. Its second crash
    ends the run as `trouble`, with the node in `crash_loop` to show that the harness was not at fault.
-4. Collect logs and traces, even after an error. The cluster is then torn down.
+4. Collect logs and traces, even after an error. The cluster is then torn down, unless the caller first wants the
+   verdict, to keep the data of a failed run.
 
 *Steering* is the control of a run with `raftstorm do`. The option `steered` is --interactive.
 """
@@ -15,7 +16,7 @@ from __future__ import annotations
 import asyncio
 import logging
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from contextlib import closing, contextmanager, suppress
+from contextlib import AsyncExitStack, closing, contextmanager, suppress
 from dataclasses import dataclass
 from functools import partial
 from typing import Any, BinaryIO, Final
@@ -30,7 +31,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness import plugins
-from raftstorm.harness.errors import CannotRun, ControlError, RaftstormError, ServerEnded, StartFailed
+from raftstorm.harness.errors import CannotRun, ControlError, HealFailed, RaftstormError, ServerEnded, StartFailed
 from raftstorm.harness.execution.accidents import AccidentDetector
 from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster, skipped_faults
@@ -42,6 +43,9 @@ from raftstorm.harness.execution.log_collection import (
     collect_logs,
     logs_notice,
 )
+from raftstorm.harness.execution.node_data import keep_data
+from raftstorm.harness.execution.setup_record import describe_setup
+from raftstorm.harness.execution.stacks import StackCapture
 from raftstorm.harness.execution.startup import complete_startup, require_formed, startup_timeout_s
 from raftstorm.harness.execution.tcpdump import PacketCapture
 from raftstorm.harness.live.control_server import ControlServer, wait_until_idle
@@ -72,7 +76,7 @@ from raftstorm.harness.world.real import RealWorld, start_background
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
-from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
+from raftstorm.results.storage.store import DATA, STACKS, RunFolder, make_folder, write_atomically
 
 log = logging.getLogger("raftstorm")
 
@@ -211,6 +215,12 @@ class Runner:
         """A timeout around the running coordinator. It has no deadline until `stop` gives it one."""
         self.stopped = False
         """Whether `stop` was called."""
+        self.teardown: AsyncExitStack | None = None
+        """If the caller sets this, a recorded run leaves its cluster up until this is closed."""
+        self._cluster: Cluster | None = None
+        self._stacks: StackCapture | None = None
+        """None once they have been taken."""
+        self._failed_to_recover = False
 
     def stop(self) -> None:
         """Ends the main phase gracefully. Healing, final reads and log collection still follow.
@@ -258,8 +268,12 @@ class Runner:
         if (task := asyncio.current_task()) is not None:
             self._control.cancel_startup = partial(task.get_loop().call_soon_threadsafe, task.cancel)
         try:
-            with capture_harness_log(self._folder), capture_client_log(self._folder.path):
-                await self._deploy_and_run()
+            async with AsyncExitStack() as stack:
+                stack.enter_context(capture_harness_log(self._folder))
+                stack.enter_context(capture_client_log(self._folder.path))
+                await self._deploy_and_run(stack)
+                if self.teardown is not None:
+                    self.teardown.push_async_exit(stack.pop_all())
         except BaseException as error:
             message = plugins.describe(error) if plugins.raised_by_plugin(error) else str(error)
             self._run_file.save(trouble=mask(message, foreign=True) or type(error).__name__)
@@ -284,25 +298,25 @@ class Runner:
                     self._coordinator.interpreter.stop()
             await asyncio.sleep(REFRESH_S)
 
-    async def _deploy_and_run(self) -> None:
+    async def _deploy_and_run(self, stack: AsyncExitStack) -> None:
         name = self._plan.cluster_name or self._folder.name
         deployment = Deployment(self._plan, name, self._display, self._progress, self._phase, self._folder)
-        async with deploy_cluster(deployment, self._system) as cluster:
-            world = RealWorld(self._seed)
-            self._clock = world.now
-            self._plan = deployment.plan  # deploying may have corrected the topology
-            self._run_file.save(
-                options=self._plan.experiment.stored_options(),
-                topology=msgspec.to_builtins(list(self._plan.topology)),
-                nodes=[_node_metadata(node) for node in cluster.nodes],
-                wall_base_ns=world.wall_base_ns,
-                mono_base_ns=world.mono_base_ns,
-                engine=cluster.engine,
-                omitted_faults=skipped_faults(self._plan),
-            )
-            self._run_file.save_images(self._plan, cluster.images())
-            with self._folder.status_path.open("ab", buffering=0) as status_file:
-                await self._run_on_cluster(world, cluster, status_file)
+        cluster = self._cluster = await stack.enter_async_context(deploy_cluster(deployment, self._system))
+        world = RealWorld(self._seed)
+        self._clock = world.now
+        self._plan = deployment.plan  # deploying may have corrected the topology
+        self._run_file.save(
+            options=self._plan.experiment.stored_options(),
+            topology=msgspec.to_builtins(list(self._plan.topology)),
+            nodes=[_node_metadata(node) for node in cluster.nodes],
+            wall_base_ns=world.wall_base_ns,
+            mono_base_ns=world.mono_base_ns,
+            engine=cluster.engine,
+            omitted_faults=skipped_faults(self._plan),
+        )
+        self._run_file.save_images(self._plan, cluster.images())
+        with self._folder.status_path.open("ab", buffering=0) as status_file:
+            await self._run_on_cluster(world, cluster, status_file)
 
     async def _run_on_cluster(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> None:
         """Performs steps 2 to 4."""
@@ -315,14 +329,18 @@ class Runner:
         servers = _Servers(
             self._plan, self._system, world, cluster, monitor, self._run_file, self._display, self._control
         )
+        self._stacks = StackCapture(cluster.nodes, self._folder, servers.read_log)
         monitor.start()
         try:
             await self._start_up(world, cluster, monitor, servers.watcher)
             await self._record_version(world, cluster)
+            self._run_file.save(setup=await describe_setup(self._plan, cluster))
             await self._record_history(world, cluster, servers)
         finally:
             monitor.stop()
             await self._collect_evidence(world, cluster, servers.watcher, capture)
+        if self._is_stuck():
+            await self._take_stacks(may_end_servers=not self._plan.experiment.keep)
 
     def _create_monitor(self, world: RealWorld, cluster: Cluster, status_file: BinaryIO) -> Monitor:
         def write(status: bytes) -> None:
@@ -463,7 +481,10 @@ class Runner:
         self._cutoff = cutoff = asyncio.timeout(None)
         try:
             async with cutoff:
-                await coordinator.run()
+                await coordinator.run(self._before_final_restart)
+        except (StartFailed, HealFailed):
+            self._failed_to_recover = True
+            raise
         except TimeoutError:
             if not cutoff.expired():
                 raise
@@ -495,10 +516,40 @@ class Runner:
                 downloads = [capture.collect(node, self._folder.node_folder(node.name)) for node in cluster.nodes]
                 await asyncio.gather(*downloads)
             if log_times := await collect_log_times(cluster, world.wall_base_ns):
-                self._run_file.save(log_times=log_times)
+                self._run_file.save(log_arrivals=log_times)
         self._run_file.save(exits=msgspec.to_builtins(watcher.exits))
         evidence = file_sizes(self._folder, [HISTORY, *files])
         self._run_file.save(phases=self._phases, run_seconds=world.now() / 1e9, evidence=evidence)
+
+    def _is_stuck(self) -> bool:
+        return self._failed_to_recover or (self._coordinator is not None and self._coordinator.is_stuck)
+
+    async def _before_final_restart(self) -> bool:
+        """Takes the stacks that a restart would lose. If that has to wait until the end, the restart is skipped."""
+        if self._stacks is not None and self._is_stuck():
+            if await self._stacks.would_end_a_server():
+                return False
+            await self._take_stacks(may_end_servers=False)
+        return True
+
+    async def _take_stacks(self, *, may_end_servers: bool) -> None:
+        stacks, self._stacks = self._stacks, None
+        if stacks is None or self.run.get("accident"):
+            return
+        if hasattr(self._system, "blocked_calls"):
+            self._run_file.save(blocked_calls=self._system.blocked_calls())
+        await stacks.take(may_end_servers=may_end_servers)
+        if any(self._folder.path.glob(f"nodes/*/{STACKS}")):
+            self._display.echo(f"the servers' stacks are in {self._folder.node_folder('*') / STACKS}")
+
+    async def keep_data(self) -> None:
+        """Copies the nodes' files. It needs `teardown`."""
+        assert self._cluster is not None
+        self._progress.begin("copying data")
+        data = {node.name: await keep_data(self._cluster, node, self._folder) for node in self._cluster.nodes}
+        self._run_file.save(data=data)
+        if any(each["files"] for each in data.values()):
+            self._display.echo(f"the servers' files are in {self._folder.node_folder('*') / DATA}")
 
 
 def _node_metadata(node: Node) -> dict[str, Any]:

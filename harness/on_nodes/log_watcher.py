@@ -101,6 +101,15 @@ def freeze(pid_file: str, list_pids: str | None) -> tuple[list[int], float]:
     return stopped, stopped_at
 
 
+def compile_pattern(pattern: str) -> re.Pattern[str]:
+    """Keeps a search's pattern, such as "sent.*to.*bytes", from trying every way to divide a repetitive line."""
+    if re.fullmatch(r"[\w -]+(?:\.\*[\w -]+)+", pattern):
+        # A lookahead and a backreference stand for an atomic group, which a node's Python may lack.
+        parts = enumerate(pattern.split(".*"))
+        pattern = "^" + "".join(f"(?=(?P<p{n}>.*?{words}))(?P=p{n})" for n, words in parts)
+    return re.compile(pattern)
+
+
 def watch(
     offset: int,
     *,
@@ -114,7 +123,7 @@ def watch(
     list_pids: str | None,
 ) -> dict[str, object] | None:
     """Returns the line and the processes that were stopped, which are none without a `pid_file`."""
-    search, log, deadline = re.compile(pattern).search, Log(path, offset, stop_file), time.monotonic() + timeout_s
+    search, log, deadline = compile_pattern(pattern).search, Log(path, offset, stop_file), time.monotonic() + timeout_s
     while (lines := log.next_lines(deadline)) is not None:
         read_at = time.monotonic()
         matches = [line for line in lines if search(line, 0, MAX_LINE_CHARS)]

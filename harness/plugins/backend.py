@@ -152,6 +152,25 @@ class StampsLogs(Protocol):
         """Returns the lines of `container_logs`, each after the time at which it was written and a space."""
 
 
+class ServerSetup(NamedTuple):
+    command: Sequence[str]
+    """Its variables, as NAME=VALUE, and then its arguments."""
+    files: Mapping[str, str | Path]
+    """By their paths on the node, the text or the local source of the files that may configure it."""
+    inputs: Sequence[Path] = ()
+    """The local files and directories that it is built from or mounts."""
+
+
+@runtime_checkable
+class ProvidesServers(Protocol):
+    """A cluster whose servers have their settings and their data outside the nodes' layout."""
+
+    def server_setups(self) -> dict[str, ServerSetup]: ...
+
+    async def read_data(self, name: str, admits: Callable[[str, int], bool], add: Callable[[str, bytes], None]) -> None:
+        """Passes each regular file that a node wrote to `add`, if `admits` takes its size. Raises CannotRun."""
+
+
 @runtime_checkable
 class HasHelpers(Protocol):
     """A cluster with processes or containers of its own, whose failure must not be blamed on the system."""

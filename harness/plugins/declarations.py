@@ -15,6 +15,7 @@ import msgspec
 
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
+from raftstorm.results.storage.masking import known_secrets
 
 T = TypeVar("T", bool, int, float, str)
 
@@ -121,6 +122,8 @@ def parse_settings(declared: Mapping[str, Parameter], settings: Sequence[str]) -
         if name not in declared:
             raise plugins.unknown("parameter", name, list(declared))
         values[name] = declared[name].parse(name, text)
+        if values[name] == text and text not in (declared[name].default, *declared[name].choices, *declared[name].safe):
+            known_secrets().add_parameter(name, text)
     return values
 
 

@@ -4,11 +4,14 @@ from __future__ import annotations
 
 import signal
 import threading
+import time
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
 SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
+ABORTS_S: Final[list[float]] = []
+"""When a batch got its second signal, on the monotonic clock. Executors then kill the workers that do not end."""
 
 
 def catchable_signals() -> tuple[signal.Signals, ...]:
@@ -26,6 +29,7 @@ def interruptible(echo: Callable[[str], Any]) -> Iterator[Callable[[], bool]]:
     def stop(number: int, frame: Any) -> None:
         nonlocal stopping
         if stopping:
+            ABORTS_S.append(time.monotonic())
             raise KeyboardInterrupt
         stopping = True
         echo("stopping once the current work is done (interrupt again to stop at once)")

@@ -50,6 +50,7 @@ from raftstorm.results.analysis.triggers import (
     MISSED_DELETE,
     NETWORK_OR_PROCESS,
     RARITY,
+    UNACKNOWLEDGED,
     UNKNOWN,
     circumstances_of,
     class_of,
@@ -207,6 +208,8 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     events: tuple[Claim, ...] = ()
     brief: str = ""
     """What broke and how much, if that differs from `text`."""
+    unacknowledged: bool = False
+    """True if the write that the anomaly calls lost was read, but never acknowledged."""
 
 
 @dataclass(frozen=True)
@@ -242,6 +245,8 @@ class FailureGroup:
     @property
     def title(self) -> str:
         title = failure_title(self.primary)
+        if self.evidence[0].unacknowledged:
+            return re.sub(r"^lost \w+", "dirty read", title)
         return title.replace("lost", "temporarily missing", 1) if self.evidence[0].returned else title
 
     def matches(self, other: FailureGroup) -> bool:
@@ -270,7 +275,9 @@ def failure_title(signature: Failure) -> str:
         return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
-    return plain(signature.kind, 60).replace("-", " ") + trigger
+    name = plain(signature.kind, 60).replace("-", " ")
+    # A user's check gives its own name, which says what should hold, to its anomalies.
+    return (f'check "{name}" failed' if signature.kind == signature.checker else name) + trigger
 
 
 # Reading the symptoms from a verdict
@@ -338,6 +345,7 @@ def _with_texts(signature: Failure, position: int, verdict: StoredVerdict, cause
         text,
         cause="" if cause.is_missing else explanation,
         returned="returned_ns" in anomaly.details and not signature.rule,
+        unacknowledged=UNACKNOWLEDGED in anomaly.details,
         events=cause.events if explanation else (),
         brief="" if brief == text else brief,
     )
@@ -348,6 +356,8 @@ def brief_text(anomaly: StoredAnomaly) -> str:
     if how := anomaly.details.get("how"):  # how a server's process ended, such as "exited with code 1"
         ending = f"{anomaly.details.get('node')} {how} {anomaly.details.get('version_change', '')}".strip()
         return plain(": ".join(filter(None, (ending, crash_error(anomaly)))), 1200)
+    if UNACKNOWLEDGED in anomaly.details:
+        return plain(f"{anomaly.text}. The write that disappeared was never acknowledged", 1200)
     # Earlier releases stored no brief for a cycle, so its text is cut where the listing begins.
     return plain(anomaly.details.get("brief") or anomaly.text.partition(". T1 (process ")[0], 1200)
 

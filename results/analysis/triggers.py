@@ -31,6 +31,8 @@ FAILED_BY: Final = "failed_by"
 first of those, and the end of its interval."""
 MISSED_DELETE: Final = "missed_delete"
 """An anomaly's details have this key if a read returned a value that had been deleted."""
+UNACKNOWLEDGED: Final = "unacknowledged"
+"""They have this key if a value was read and then lost, but its write had never been acknowledged."""
 
 NO_FAULT: Final = "no fault"
 FAULT: Final = "fault"

@@ -12,7 +12,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
-from raftstorm.checkers.cluster.silences import NO_RECOVERY
+from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.formatting.operation_text import with_sorted_set
 from raftstorm.checkers.history import History, HistoryError, decode
 from raftstorm.results.model.logs.files import log_files
@@ -20,9 +20,9 @@ from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.store import BUG_REPORT, RunFolder
+from raftstorm.results.storage.store import BUG_REPORT, DATA, STACKS, RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import mappings, plain
+from raftstorm.results.storage.untrusted_values import mapping, mappings, plain, whole
 
 TRUNCATED: Final = "The last line of history.jsonl is incomplete because the run was killed. It was ignored."
 T = TypeVar("T")
@@ -56,6 +56,10 @@ class RunData:
     """The failure probability over time, if `raftstorm pinpoint` has measured it."""
     replay_command: str | None = None
     bug_report: str = ""
+    stacks: Sequence[str] = ()
+    """The nodes whose stacks were taken."""
+    kept_data: Mapping[str, Any] = field(default_factory=dict)
+    """The `data` of run.json, with only the files that this copy of the run has."""
     standalone: bool = False
     """True for a history file that does not belong to a run."""
     timed: bool = True
@@ -99,11 +103,26 @@ def load_run(path: Path) -> RunData:
         missing=missing,
         replay_command=plain(replay_command(path), 4000) if (path / "run.json").is_file() else None,
         bug_report=folder.text_of(BUG_REPORT),
+        stacks=sorted(file.parent.name for file in path.glob(f"nodes/*/{STACKS}")),
+        kept_data=_kept_data(folder, run, str(mapping(mapping(verdict).get("cause")).get("text"))),
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )
     _note_absent(data, path, missing)
     return data
+
+
+def _kept_data(folder: RunFolder, run: Mapping[str, Any], cause: str) -> dict[str, Any]:
+    """The files that the cause names come first."""
+    present = {directory.parent.name for directory in folder.path.glob(f"nodes/*/{DATA}")}
+    kept = {}
+    for node, record in mapping(run.get("data")).items():
+        sizes = mapping(mapping(record).get("files")) if node in present else {}
+        files = sorted((name, whole(size) or 0) for name, size in sizes.items() if ".." not in name.split("/"))
+        files.sort(key=lambda file: f"/{Path(file[0]).name}" not in cause)
+        if (omitted := mapping(mapping(record).get("omitted"))) or files:
+            kept[node] = {"files": files, "omitted": [*omitted.items()]}
+    return kept
 
 
 def from_history(verdict: Mapping[str, Any], history: History) -> RunData:
@@ -148,7 +167,9 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
         missing[:] = [f"The system did not start. {plain(data.model.run.get('trouble'), 1200)}"]
         return
     if error := plain(data.model.run.get("trouble") or "", 600):
-        unrecovered = data.verdict is not None and any(each.kind == NO_RECOVERY for each in data.verdict.anomalies)
+        unrecovered = data.verdict is not None and any(
+            each.kind in (NO_RECOVERY, STUCK_NODE) for each in data.verdict.anomalies
+        )
         missing.append(error if unrecovered or data.model.run.get("crash_loop") else f"Harness error: {error}")
     if not data.model.statuses:
         missing.append("There is no status.jsonl, so the monitor's polls of the nodes are missing.")

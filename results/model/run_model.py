@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
 from functools import cached_property
@@ -27,6 +28,7 @@ from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.isolation import Isolation, find_isolation
 from raftstorm.results.model.logs.clocks import Clock, node_clock
 from raftstorm.results.model.logs.lines import Line, place
+from raftstorm.results.model.logs.templates import Template, templates_of
 from raftstorm.results.storage.stored_verdict import Phase, convert
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain
 
@@ -219,7 +221,10 @@ class RunModel:
         It includes the times that were recorded for the lines of this `log`."""
         recorded = convert(listing(mapping(self.run.get("log_times")).get(log)), list[tuple[int, int]])
         written = [(number, time_ms * 1_000_000) for number, time_ms in recorded]
-        return replace(node_clock(node, self.run, self.faults, self.statuses, self.end_ns), written=written)
+        arrived = convert(listing(mapping(self.run.get("log_arrivals")).get(log)), list[tuple[int, int | None]])
+        arrivals = [(number, time_ms and time_ms * 1_000_000) for number, time_ms in arrived]
+        clock = node_clock(node, self.run, self.faults, self.statuses, self.end_ns)
+        return replace(clock, written=written, arrivals=arrivals)
 
     @cached_property
     def _placed_logs(self) -> dict[str, Sequence[Line]]:
@@ -233,3 +238,14 @@ class RunModel:
             text = "" if clock.simulated else self.logs.get(log, "")
             self._placed_logs[log] = place(enumerate(text.split("\n"), 1), clock).lines
         return self._placed_logs[log]
+
+    @cached_property
+    def log_templates(self) -> Mapping[str, Sequence[Template]]:
+        """The template of each line of each log."""
+        if self.whole:
+            return self.whole.log_templates
+        return {log: [*templates_of((line.text for line in self.log_lines(log)), self.nodes)] for log in self.logs}
+
+    @cached_property
+    def template_counts(self) -> Counter[Template]:
+        return Counter(template for templates in self.log_templates.values() for template in templates)

@@ -18,7 +18,7 @@ from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.store import BUG_REPORT
+from raftstorm.results.storage.store import BUG_REPORT, DATA
 
 FOLDER: Final = "failures"
 MAX_BYTES: Final = 19_000_000
@@ -101,7 +101,9 @@ def _report_of(folder: Path, run: str) -> list[Path]:
 def run_files(folder: Path, run: str) -> Iterator[Path]:
     if ".." in Path(run).parts or Path(run).is_absolute():  # the journal is untrusted input
         return
-    for directory, _, names in os.walk(folder / run):
+    for directory, subdirectories, names in os.walk(folder / run):
+        if Path(directory).parent.name == "nodes" and DATA in subdirectories:  # a server's files may hold anything
+            subdirectories.remove(DATA)
         for path in (Path(directory, name) for name in sorted(names)):
             if path.is_file() and not path.is_symlink() and path.name != OMITTED:
                 yield path

@@ -1,47 +1,56 @@
 """Writes a failing run as a bug report in Markdown, for a maintainer who has never heard of raftstorm.
 
 The same text goes beside a reproducer and into the issue of a night. It is made from the stored run alone, in which
-secrets are already masked. Whatever a server or a user wrote is escaped or fenced.
+secrets are already masked. Whatever a server or a user wrote is in a code span or block, wherever it could be taken
+for markup: GitHub makes mentions and links even of escaped text.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from itertools import dropwhile
+from collections.abc import Iterable, Iterator, Sequence
+from datetime import UTC, datetime
+from itertools import groupby
 from pathlib import Path
 from typing import Final
 
 from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.fault_intervals import PRECISE_NS
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import LOAD, EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import is_delete
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.history import HistoryError
+from raftstorm.checkers.history import HistoryError, Operation
 from raftstorm.checkers.invariants.recovery_time import load_pauses
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.cause.account import fault_event, trigger_event
 from raftstorm.results.analysis.cause.disruptions import crash_verb, last_leaders, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.analysis.cause.formatting import format_duration, format_time
+from raftstorm.results.analysis.cause.formatting import describe_operation, format_duration, format_time
+from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
 from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
+from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import mask_settings
 from raftstorm.results.storage.sanitize import encodable, for_terminal
-from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
+from raftstorm.results.storage.store import BUG_REPORT, STACKS, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, whole
 from raftstorm.results.views.headline import Headline, headline
 
 MAX_FAULTS: Final = 6
-MAX_LOG_LINES: Final = 5
-_MARKUP: Final = re.compile(r"[\\`*_\[\]<>|#~&$@]|:(?=//)")
+MAX_ERRORS: Final = 5
+MAX_SECTION_CHARACTERS: Final = 12_000
+"""GitHub refuses an issue of more than 65,536 characters."""
+_MARKUP: Final = re.compile(r"[\\`*_\[\]<>#~&$@=]|://|www\.|\bGH-\d|:\w+:", re.IGNORECASE)
 _FILE_OPTIONS: Final = (
-    ("compose", "the services, with the files that it mounts or builds from"),
+    ("compose", "the services"),
     ("compose-override", "changes to the services"),
     ("system", "the client, with the request that each operation sends"),
     ("plugin", "an extension of the test"),
@@ -82,23 +91,29 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
     anomaly, found = verdict.anomalies[0], headline(verdict, 0, verdict.causes)
     system = mapping(evidence.run.get("system")).get("name") or evidence.options.get("system")
     circumstance = triggers.narrowest(triggers.circumstances_of(anomaly))
+    cause = verdict.causes[0] if verdict.causes else Cause(rule="", text="", claims=())
+    has_stacks = any(folder.path.glob(f"nodes/*/{STACKS}"))
+    stacks = f"The reporter has each server's threads and connections, in nodes/NAME/{STACKS}." if has_stacks else ""
     # Any other cause only repeats the events.
-    has_explanation = bool(found.cause) and (verdict.causes[0].is_known or harm_of(failure) is Harm.UNAVAILABILITY)
+    is_informative = {Harm.WRONG_DATA: cause.is_known, Harm.CRASH: False}.get(harm_of(failure), True)
     return [
         "# " + escape(f"{system}: {found.title} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
         *_section("Setup", [_bullets(_setup(evidence))]),
         *_section("Steps", _steps(anomaly, evidence)),
-        *_section("Expected behaviour", [_EXPECTED[harm_of(failure)], *_guarantee(anomaly, evidence)]),
-        *_section("Observed behaviour", _observed(found, anomaly, has_explanation)),
-        *_section("Logs", _logs(found, anomaly, evidence.logs)),
+        *_section("Expected behaviour", _expected(failure, verdict, evidence)),
+        *_section("Observed behaviour", [*_observed(found, anomaly, is_informative), *_errors(anomaly, evidence)]),
+        *_section("Logs", [*_limited(_logs(anomaly, cause, evidence)), stacks]),
+        *_section("Servers", _limited(_servers(evidence))),
+        *_section("Requests", _requests(anomaly, evidence)),
         *_section("Reproducing it", _reproduction(folder, evidence)),
     ]
 
 
 def read_evidence(folder: RunFolder) -> Evidence:
     try:
-        return Evidence.of(folder.history(), run=folder.run(), statuses=folder.statuses(), logs=folder.logs())
+        logs = folder.logs() | unchecked_logs(folder.path)
+        return Evidence.of(folder.history(), run=folder.run(), statuses=folder.statuses(), logs=logs)
     except HistoryError as error:
         raise StoreError(f"{folder.history_path} is damaged: {error}") from error
 
@@ -120,7 +135,7 @@ def _setup(evidence: Evidence) -> Iterator[str]:
     facts = {
         "Version": tested.get("version"),
         "Commit": tested.get("commit"),
-        "Settings": ", ".join(map(str, listing(options.get("param")))),
+        "Settings": ", ".join(mask_settings(str(setting)) for setting in listing(options.get("param"))),
         "Seconds added to each fsync": options.get("sync-delay"),
         "Clients' timeout in seconds": options.get("call-timeout"),
         "Environment": evidence.run.get("engine"),
@@ -128,17 +143,52 @@ def _setup(evidence: Evidence) -> Iterator[str]:
     yield from (f"{label}: {value}" for label, value in facts.items() if value)
 
 
+def _servers(evidence: Evidence) -> Iterator[str]:
+    """Yields each distinct command and configuration file, with the servers that have it."""
+    users: dict[tuple[str, str], list[str]] = {}
+    for name, server in mapping(mapping(evidence.run.get("setup")).get("servers")).items():
+        for title, text in {
+            "The command": mapping(server).get("command"),
+            **mapping(mapping(server).get("files")),
+        }.items():
+            if text:
+                users.setdefault((title, str(text).strip()), []).append(name)
+    for (title, text), names in users.items():
+        yield f"{escape(f'{title} of {join_and(names)}:')}\n\n{fenced(text, 'text')}"
+
+
+def _requests(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
+    code = mapping(mapping(evidence.run.get("setup")).get("code"))
+    workload = anomaly.checker.rpartition(": ")[0]
+    parts = [code.get(""), code[workload]] if workload and workload in code else code.values()
+    if sources := dict.fromkeys(str(source) for part in parts for source in listing(part)):
+        yield "The clients send their requests with this Python code:"
+        yield fenced("\n\n".join(_limited(sources)), "python")
+
+
+def _failed_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int:
+    return whole(anomaly.details.get(triggers.FAILED_BY)) or evidence.end_ns
+
+
 def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
     """Yields what the run did until the anomaly, and what a reader needs to know about its faults."""
-    failed_ns = whole(anomaly.details.get(triggers.FAILED_BY)) or evidence.end_ns
-    faults = [fault for fault in evidence.during(0, failed_ns) if victims(fault)]
+    failed_ns = _failed_ns(anomaly, evidence)
+    # A fault that was confirmed only later counts if it may have caused the failure by taking effect just before it.
+    faults = [
+        fault for fault in evidence.during(0, failed_ns) if victims(fault) and fault.onset().earliest <= failed_ns
+    ]
+    faults = [fault for fault in faults if fault.onset().latest <= failed_ns + PRECISE_NS] or faults
     related = listing(anomaly.details.get(triggers.CANDIDATES))
     likeliest = sorted(faults, key=lambda fault: (fault.id not in related, -fault.from_ns))[:MAX_FAULTS]
     steps = [f"Start {join_and(evidence.nodes or ['the system'])} without any data.", *_load(evidence)]
-    timed = [(fault.onset().latest, _fault_step(fault, evidence)) for fault in faults if fault in likeliest]
+    timed = [(fault.onset().latest, _fault_step(fault, failed_ns, evidence)) for fault in faults if fault in likeliest]
     steps += [step for _, step in sorted([*timed, *_pause_steps(likeliest, evidence)])]
-    if anomaly.key is not None:
-        steps.append("Read the keys again, and compare the results with the earlier responses.")
+    if operations := evidence.operations_at(anomaly.operations):
+        last = max(operations, key=lambda op: op.done_ns)
+        request = f"{describe_operation(last)} through {last.node or 'any node'}"
+        steps.append(f"At {format_time(last.done_ns)}, compare the {request} with the earlier responses.")
+    elif "site" in anomaly.details:
+        steps.append(f"At {format_time(failed_ns)}, {anomaly.details.get('node')} fails.")
     yield "\n".join(f"{position}. {escape(step)}" for position, step in enumerate(steps, start=1))
     omitted = len(faults) - len(likeliest)
     others = f" It had {plural(omitted, 'other fault')} before the failure." if omitted else ""
@@ -168,7 +218,7 @@ def _pause_steps(faults: Sequence[Fault], evidence: Evidence) -> Iterator[tuple[
             yield from_ns, f"At {format_time(from_ns)}, pause the requests until {end}."
 
 
-def _fault_step(fault: Fault, evidence: Evidence) -> str:
+def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence) -> str:
     nodes = victims(fault)
     leaders = [each.node for each in last_leaders(fault.requested_ns, evidence)]
     requests = [event for event in fault.recorded if event.type is EventType.INVOKE]  # to inject it, and to heal it
@@ -183,59 +233,98 @@ def _fault_step(fault: Fault, evidence: Evidence) -> str:
         action = f"freeze {who}, as with SIGSTOP, for {lasted}"
     else:
         verb = "block network traffic" if Effect.CUTS_LINKS in fault.effects else f"inject a {fault.noun}"
-        action = f"{verb} for {lasted} ({nodes[0]} {fault_event(fault, nodes[0], evidence).text})"
+        action = f"{verb} ({nodes[0]} {fault_event(fault, nodes[0], evidence).text})"
     leader = f"while {leaders[-1]} is the leader, " if leaders else ""
-    return f"At {format_time(fault.onset().latest)}, {leader}{action}."
+    return f"At {format_time(min(fault.onset().latest, failed_ns))}, {leader}{action}."
 
 
-def _guarantee(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
+def _expected(failure: Failure, verdict: StoredVerdict, evidence: Evidence) -> Iterator[str]:
+    anomaly = verdict.anomalies[0]
+    if failure.kind == failure.checker:  # the user's own check
+        promises = [result.details.get("promise") for result in verdict.checkers if result.checker == anomaly.checker]
+        yield escape(f'The test\'s own check "{anomaly.checker}" finds nothing. {next(filter(None, promises), "")}')
+        return
+    yield _EXPECTED[harm_of(failure)]
     modes = sorted({op.invoke.read for op in evidence.operations_at(anomaly.operations) if op.invoke.read})
     assumption = f" The test takes these reads to be {join_and(modes)}." if modes else ""
     yield escape(f'The check that failed is "{anomaly.checker}".{assumption}')
 
 
 def _observed(found: Headline, anomaly: StoredAnomaly, has_explanation: bool) -> Iterator[str]:
-    yield escape(found.sentence)
+    is_foreign = anomaly.details.get("error") or anomaly.kind == anomaly.checker
+    yield f"{escape(found.title + found.amount)}: {code_span(found.text) if is_foreign else escape(found.text)}"
     if anomaly.key is not None:
         yield escape(f"A process is one client, and {anomaly.key} is one of the test's keys.")
-    yield _bullets(f"At {event.when}, {event.subject} {event.predicate}" for event in found.events)
-    if has_explanation:
+    yield "\n".join(f"- At {event.when}, {escape(event.subject)} {_predicate(event)}" for event in found.events)
+    if has_explanation and found.cause:
         yield escape(f"{found.cause_text}.")
     yield from (escape(f"{caveat}.") for caveat in (*found.caveats, *found.limitations))
 
 
-def _logs(found: Headline, anomaly: StoredAnomaly, logs: Mapping[str, str]) -> Iterator[str]:
-    """Yields the lines that the cause refers to, and the last lines of a server that exited."""
+def _predicate(event: Claim) -> str:
+    return escape(event.text) if event.predicate == event.text else f"logged: {code_span(event.text)}"
+
+
+def _errors(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
+    """Yields the commonest errors until the failure. Those that differ only in numbers count as one."""
+    until_ns = whole(anomaly.details.get("until")) or _failed_ns(anomaly, evidence)
+    alike: dict[str, list[tuple[Operation, str]]] = {}
+    for op in evidence.operations:
+        if op.completion and op.completion.error and op.invoke.time <= until_ns:
+            error = plain(op.completion.error, 300)
+            alike.setdefault(re.sub(r"\d+", "", error), []).append((op, error))
+    items = []
+    for group in sorted(alike.values(), key=len, reverse=True)[:MAX_ERRORS]:
+        (first, error), nodes = group[0], join_and(sorted({op.node or "the system" for op, _ in group}))
+        where = f"{plural(len(group), 'request')} to {nodes}, first at {format_time(first.done_ns)}"
+        items.append(f"- {code_span(error)}: {escape(where)}")
+    if items:
+        yield from ("The clients' commonest errors until then:", "\n".join(items))
+
+
+def _logs(anomaly: StoredAnomaly, cause: Cause, evidence: Evidence) -> Iterator[str]:
     quoted: dict[str, list[str]] = {}
-    cited = {(claim.node, claim.log_line) for claim in (*found.cause, *found.events) if claim.node and claim.log_line}
-    for node, line in sorted(cited):
-        quoted.setdefault(node, []).extend(logs.get(node, "").split("\n")[line - 1 : line])
-    last_lines = [str(line) for line in listing(anomaly.details.get("log"))[-MAX_LOG_LINES:]]
-    error = str(anomaly.details.get("error"))
-    last_lines = [*dropwhile(lambda line: error not in line, last_lines)] or last_lines
-    quoted.setdefault(str(anomaly.details.get("node")), []).extend([*last_lines, *found.frames])
-    for node, lines in quoted.items():
-        if any(lines):
-            yield escape(f"From the log of {node}:")
-            yield fenced("\n".join(plain(line, 400) for line in dict.fromkeys(lines)), "text")
+    # A night's copy of a run may lack the logs.
+    for line in log_excerpt(anomaly, cause, evidence) or cause.excerpt:
+        quoted.setdefault(line.subject, []).append(f"{line.log_line}: {line.text}")
+    if last_lines := listing(anomaly.details.get("log")):
+        quoted.setdefault(str(anomaly.details.get("node")), [*map(str, last_lines)])
+    if quoted and (base_ns := whole(evidence.run.get("wall_base_ns"))):
+        began = datetime.fromtimestamp(min(abs(base_ns) / 1e9, 2**33), UTC).time().isoformat("milliseconds")
+        yield f"These lines name the key and value, or are unusual and near those events. 0 s is {began} UTC."
+    for node in sorted(quoted, key=lambda node: node != anomaly.details.get("node")):
+        text = "\n".join(plain(line.expandtabs(4), 600) for line in quoted[node])
+        yield f"{escape(f'From the log of {node}:')}\n\n{fenced(text, 'text')}"
 
 
 def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
     reproducer = folder.text_of(REPRODUCER)
     if not reproducer:
         return
-    yield escape(f'The test\'s faults and its rate of failure are "{evidence.run.get("shrunk")}".')
-    files = [f"{REPRODUCER}: the options and the faults, as below"]
+    # Earlier releases stored the rate only as the end of this sentence.
+    rate = evidence.run.get("failure_rate") or str(evidence.run.get("shrunk")).rpartition(": ")[2]
+    yield escape(f"The test {rate}.")
+    files = {REPRODUCER: ": the options and the faults, as below"}
     for option, content in _FILE_OPTIONS:
         value = evidence.options.get(option)
         is_bundled = option == "system" and ".py" not in str(value)
         if value and not is_bundled:
-            files += [f"{portable_path(Path(str(name)))}: {content}" for name in listing(value) or [value]]
+            names = (re.sub(r"(?<=\.py):\w+$", "", str(name)) for name in listing(value) or [value])
+            files |= {str(portable_path(Path(name))): f": {content}" for name in names}
+    recorded = mapping(evidence.run.get("setup")).get("files")
+    for name in map(str, listing(recorded)):
+        files.setdefault(name, ": a directory that is built or mounted" if name.endswith("/") else "")
     yield escape(f"It needs raftstorm {evidence.run.get('version')} or later, and these files from the reporter:")
-    yield _bullets(files)
+    yield "\n".join(f"- {code_span(name)}{content}" for name, content in files.items())
+    if recorded is None:
+        yield "It also needs whatever those files import, read, mount or build from, which this run did not record."
+    # The comment repeats the steps in the search's shorthand.
+    reproducer = mask_settings(re.sub(r"\A(?:#.*\n)+", "", reproducer))
     yield f"Copy {REPRODUCER} to the folder from which those paths start, and run this there:"
     yield fenced(f"raftstorm run {REPRODUCER}", "sh")
     yield "The command exits with 1 if the test fails, and with 0 if it passes. Add `--runs 5` to repeat it."
+    if "[masked " in reproducer:
+        yield "Give each masked parameter again, as `--param NAME=VALUE`."
     if "_when = " in reproducer:
         yield "`begin_when` and `end_when` make a fault wait, as for a number of writes, so the real times are later."
     yield from (f"<details><summary>{REPRODUCER}</summary>", fenced(reproducer.strip(), "toml"), "</details>")
@@ -253,17 +342,37 @@ def _bullets(items: Iterable[str]) -> str:
     return "\n".join(f"- {escape(item)}" for item in items)
 
 
+def _limited(blocks: Iterable[str]) -> Iterator[str]:
+    total = 0
+    for block in blocks:
+        if (total := total + len(block)) > MAX_SECTION_CHARACTERS:
+            yield "(The rest is omitted for its length.)"
+            return
+        yield block
+
+
 def escape(text: str) -> str:
-    """Makes text from the system under test safe to embed in one line of Markdown."""
-    return _MARKUP.sub(r"\\\g<0>", " ".join(text.split()))
+    """Makes any text safe to embed in one line of Markdown, by putting the words with markup in code spans."""
+    parts = []
+    for has_markup, words in groupby(text.split(), key=lambda word: bool(_MARKUP.search(word))):
+        part = " ".join(words)
+        parts.append(code_span(part) if has_markup else part)
+    return " ".join(parts)
+
+
+def code_span(text: str) -> str:
+    ticks, padding = _longer_fence(text), " " if "`" in text else ""
+    return f"{ticks}{padding}{' '.join(text.split()) or ' '}{padding}{ticks}"
 
 
 def fenced(text: str, language: str) -> str:
     """Returns a code block that nothing in the text can end."""
-    text, fence = for_terminal(text), "```"
-    while fence in text:
-        fence += "`"
-    return f"{fence}{language}\n{text}\n{fence}"
+    fence = _longer_fence(f"`` {text}")
+    return f"{fence}{language}\n{for_terminal(text.expandtabs(4))}\n{fence}"
+
+
+def _longer_fence(text: str) -> str:
+    return "`" * (1 + max(map(len, re.findall("`+", text)), default=0))
 
 
 def encode(blocks: Sequence[str]) -> bytes:

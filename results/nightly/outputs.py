@@ -163,7 +163,8 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
 
 
 def _table(header: Sequence[str], *rows: Sequence[str]) -> str:
-    return "\n".join(f"| {' | '.join(map(escape, row))} |" for row in (header, ["---"] * len(header), *rows))
+    cells = ([escape(cell).replace("|", "\\|") for cell in row] for row in (header, ["---"] * len(header), *rows))
+    return "\n".join(f"| {' | '.join(row)} |" for row in cells)
 
 
 def render_issues(result: NightlyResult, earlier: Sequence[NightlyResult], comparison: Comparison) -> dict[str, bytes]:

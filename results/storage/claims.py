@@ -50,7 +50,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     until: int | None = None
     """The end of a period or an operation that began at `time`."""
     by: int | None = None
-    """For a fault, the latest time at which it may have taken effect. `time` is the earliest."""
+    """The latest time at which a fault may have taken effect, or a line been logged. `time` is the earliest."""
     operation: int | None = None
     """The event index of its invocation."""
     key: str | None = None
@@ -84,7 +84,7 @@ class Claim(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     @property
     def when(self) -> str:
         """The time of an event, such as "4.20 s" or "4.20-5.13 s"."""
-        if self.moment.is_precise:
+        if self.moment.is_precise and not (self.log_line and self.by):
             return f"{self.moment.latest / 1e9:.2f} s"
         return f"{self.moment.earliest / 1e9:.2f}-{self.moment.latest / 1e9:.2f} s"
 
@@ -122,6 +122,8 @@ class Cause(msgspec.Struct, frozen=True, kw_only=True):
     """What happened to the nodes that misbehaved, the most relevant event first."""
     notes: tuple[Claim, ...] = ()
     """The caveats on which the finding may depend, and the top frames of a crash."""
+    excerpt: tuple[Claim, ...] = ()
+    """The whole lines of each log that bear on the first anomaly (log_excerpt.py)."""
 
     @property
     def is_known(self) -> bool:

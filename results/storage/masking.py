@@ -1,6 +1,6 @@
 """Decides which values are secrets, and masks them in what this process stores or prints.
 
-Secrets are the values of secret-looking environment variables, and whatever a backend registers. Each becomes
+Secrets are the values of secret-looking variables and parameters, and whatever a backend registers. Each becomes
 `[masked NAME]`. A *distinctive* value is replaced everywhere. An ordinary word or number could also be a key in
 run.json or part of a timestamp, so it is replaced only in *foreign* text: logs and errors of servers and clients.
 """
@@ -29,6 +29,12 @@ _PUBLIC_NAME: Final = re.compile(r"_(FILE|PATH|DIR|NAME|ID|USER|ENABLED)$|(PUBLI
 _URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+)@")
 _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
+_NAME: Final = r"[\w.-]{1,80}+"
+_VALUE: Final = re.compile(r"""(?P<quote>["'])?(?P<value>(?(quote)(?:(?!(?P=quote)).)|[^\s"'])+)""")
+_ASSIGNMENT: Final = rf"""(?<![\w.-])(?P<name>{_NAME})["']? {{,40}}[=:] {{,40}}"""
+_DIRECTIVE: Final = rf"(?m)(?:^[ \t]*+| --?)(?P<name>{_NAME})[ \t]++(?![-=:])"
+_PASSWORD_SETTING: Final = re.compile(r"(?:pass|pwd?|auth)$", re.IGNORECASE)
+_NO_SECRET: Final = re.compile(r"(?:true|false|yes|no|on|off|none|\d{,3})$|\$[{(A-Z]|\[masked", re.IGNORECASE)
 
 
 class Secrets:
@@ -55,6 +61,13 @@ class Secrets:
                 self.add(f"{name}.password", password)
                 self.add(f"{name}.password", unquote(password))
 
+    def add_parameter(self, name: str, value: str) -> None:
+        """Registers a parameter whose name looks secret. After its name, even an ordinary word is masked."""
+        if looks_secret(name) and not _NO_SECRET.match(value) and self.mask(value) == value:
+            self.add(name, value)
+            self._values[name] = value
+            self._use(self._foreign | dict.fromkeys(_spellings(f"{name}={value}"), f"{name}=[masked {name}]".encode()))
+
     def declare_public(self, text: str) -> None:
         """Stops masking the ordinary words in a text that is not secret, such as "postgres" in an image's name.
 
@@ -78,10 +91,38 @@ class Secrets:
 
     def reveal(self, text: str) -> str:
         """Restores the secrets in a stored option, for a replay. Raises StoreError if one is not known here."""
-        if missing := [name for name in _MASK.findall(text) if name not in self._values]:
-            variable = missing[0].removesuffix(".password")
-            raise StoreError(f"The option {text!r} needs a secret: set {variable} in the environment.")
-        return _MASK.sub(lambda match: self._values[match[1]], text)
+        values = {name: self._values.get(name) or self._variable(name.upper()) for name in _MASK.findall(text)}
+        if missing := [name for name, value in values.items() if not value]:
+            variable, parameter = missing[0].removesuffix(".password"), text.partition("=")[0]
+            variable = variable.upper() if variable == parameter else variable
+            advice = f"add --param {parameter}=VALUE, or set {variable} in the environment"
+            raise StoreError(f"The option {text!r} needs a secret: {advice}.")
+        return _MASK.sub(lambda match: values[match[1]], text)
+
+    def _variable(self, name: str) -> str:
+        """Unlike `_values`, this has short secrets too."""
+        return os.environ.get(name, "") if looks_secret(name) else ""
+
+
+def mask_settings(text: str, found_values: dict[str, str] | None = None, *, is_code: bool = False) -> str:
+    """Masks a command, a configuration or code for publication: also the values that it gives to secret names.
+
+    `found_values` collects those with their names, so that later code also has them masked where it names none."""
+    found_values = {} if found_values is None else found_values
+    for value, name in found_values.items() if is_code else ():
+        text = re.sub(f"""(?<=["']){re.escape(value)}(?=["'])""", f"[masked {name}]", text)
+    text = _URL_PASSWORD.sub(lambda url: url[0].removesuffix(f"{url[1]}@") + "[masked password]@", mask(text))
+    for prefix in (_ASSIGNMENT,) if is_code else (_ASSIGNMENT, _DIRECTIVE):
+        parts, position = [], 0
+        for setting in re.finditer(prefix, text):
+            name = setting["name"].lstrip("-")
+            is_secret = (looks_secret(name) and name != "key") or _PASSWORD_SETTING.search(name)
+            found = _VALUE.match(text, setting.end()) if is_secret and setting.start() >= position else None
+            if found and (found["quote"] or not is_code) and not _NO_SECRET.match(found["value"]):
+                parts += [text[position : found.start("value")], f"[masked {name}]"]
+                position, found_values[found["value"]] = found.end(), name
+        text = "".join(parts) + text[position:]
+    return mask(text, foreign=True)
 
 
 def looks_secret(name: str) -> bool:

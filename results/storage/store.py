@@ -5,7 +5,7 @@
     history.jsonl  every event, appended as it happened (docs/reference/history-format.md)
     status.jsonl   the monitor's polls of each node: term, role, leader, indexes, clock offset
     messages.jsonl messages between the nodes, if they were recorded (docs/reference/messages-format.md)
-    nodes/NAME/    each node's logs and trace.jsonl
+    nodes/NAME/    each node's logs and trace.jsonl; after a failure also stacks.log and data/
     verdict.json   the checkers' results: the object that --json prints
     report.html    the report; junit.xml is for CI systems, and harness.log lists harness errors
 
@@ -43,6 +43,8 @@ FORMAT: Final = 1
 """The format version of run directories (see format_versions.py)."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 BUG_REPORT: Final = "bug-report.md"
+STACKS: Final = "stacks.log"
+DATA: Final = "data"
 
 
 @dataclass(frozen=True)

@@ -15,7 +15,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
-from raftstorm.results.analysis.triggers import MISSED_DELETE
+from raftstorm.results.analysis.triggers import MISSED_DELETE, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
 from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
@@ -47,6 +47,7 @@ class Headline:
     caveats: Sequence[str] = ()
     limitations: Sequence[str] = ()
     frames: Sequence[str] = ()
+    excerpt: Sequence[Claim] = ()
     amount: str = ""
     """How often it happened, such as " (one of 226)"."""
 
@@ -88,7 +89,7 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     if cause is None:
         return unexplained
     if cause.text == anomaly.text:  # the checker's own text already states the cause
-        return replace(unexplained, events=cause.events)
+        return replace(unexplained, events=cause.events, excerpt=cause.excerpt)
     # All unexplained anomalies share one cause, which is worded for the first. The others get just its opening claim,
     # and only if that is about no particular event, as in "not known" or "This run is reduced to".
     if not cause.is_known and position != cause.anomalies[0]:
@@ -102,6 +103,7 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
         caveats=_notes(cause, CAVEAT),
         limitations=_notes(cause, LIMITATION),
         frames=_notes(cause, FRAME),
+        excerpt=cause.excerpt,
     )
 
 
@@ -143,6 +145,10 @@ def anomaly_title(anomaly: StoredAnomaly) -> str:
         return "Failure logged"
     if anomaly.details.get(MISSED_DELETE):
         return "Deleted value returned"
+    if UNACKNOWLEDGED in anomaly.details:
+        return "Dirty read"
+    if kind == anomaly.checker.rpartition(": ")[2]:
+        return f'Check "{kind.replace("-", " ")}" failed'
     if "returned_ns" in anomaly.details:
         return f"Temporarily missing {kind.removeprefix('lost-')}"
     if kind in _SESSION_GUARANTEES:

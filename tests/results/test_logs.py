@@ -129,13 +129,30 @@ def test_logs_are_named_after_their_node_or_service(tmp_path):
     assert unchecked_logs(tmp_path) == {"n1/agent": "n1/agent.log", "sentinel": "sentinel/service.log"}
 
 
-def test_a_line_without_a_timestamp_gets_the_time_at_which_it_was_written():
-    lines = [(1.0, "starting"), (1.01, "still starting"), (2.0, stamped(1.9, "ready")), (7.0, "Traceback")]
-    output = "\n".join(f"{datetime.fromtimestamp(BASE + at, UTC):%Y-%m-%dT%H:%M:%S.%f}Z {text}" for at, text in lines)
+def test_a_line_gets_the_time_of_its_arrival_unless_its_own_is_finer_and_plausible():
+    def in_seconds(at):
+        return f"{datetime.fromtimestamp(BASE + at, UTC):%Y/%m/%d %H:%M:%S} text"
+
+    lines = [  # the arrival, the text and the true time
+        (1.0, "no timestamp", 1.0),
+        (1.504, stamped(1.5, "finer"), 1.5),
+        (2.5, stamped(1.9, "buffered"), 1.9),
+        (3.25, in_seconds(3), 3.25),
+        (6.0, in_seconds(4), 4.5),
+        (7.0, stamped(30, "from the future"), 7.0),
+    ]
+    output = "\n".join(
+        f"{datetime.fromtimestamp(BASE + at, UTC):%Y-%m-%dT%H:%M:%S.%f}Z {text}" for at, text, _ in lines
+    )
     cluster = SimpleNamespace(stamped_logs=lambda: asyncio.sleep(0, {"n1": output.encode()}))
-    times = asyncio.run(collect_log_times(cluster, BASE * S))
-    assert times == {"n1": [(1, 1000), (4, 7000)]}
-    text = "\n".join(text for _, text in lines)
-    model = RunModel(run={"wall_base_ns": BASE * S, "log_times": times}, logs={"n1": text, "n1/audit": "opened"})
+    run = {"wall_base_ns": BASE * S, "log_arrivals": asyncio.run(collect_log_times(cluster, BASE * S))}
+    model = RunModel(run=run, logs={"n1": "\n".join(text for _, text, _ in lines)})
+    assert [line.time / S for line in model.log_lines("n1")] == [time for _, _, time in lines]
+
+
+def test_the_times_that_earlier_releases_recorded_apply_only_to_lines_without_a_timestamp():
+    text = "\n".join(["starting", "still starting", stamped(1.9, "ready"), "Traceback"])
+    run = {"wall_base_ns": BASE * S, "log_times": {"n1": [(1, 1000), (4, 7000)]}}
+    model = RunModel(run=run, logs={"n1": text, "n1/audit": "opened"})
     assert [line.time / S for line in model.log_lines("n1")] == [1.0, 1.0, 1.9, 7.0]
     assert [line.time for line in model.log_lines("n1/audit")] == [None]

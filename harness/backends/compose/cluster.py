@@ -14,6 +14,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from datetime import datetime
 from functools import partial
 from typing import Any, Final
 
@@ -22,7 +23,7 @@ from docker.types import IPAMConfig, IPAMPool, Mount
 from raftstorm.harness.backends.clock_setup import NO_CLOCKS, ClockSetup
 from raftstorm.harness.backends.compose import outbound, server_process
 from raftstorm.harness.backends.compose.client_service import ComposeClientService
-from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec
+from raftstorm.harness.backends.compose.container import ContainerSpec, ServiceContainer, container_spec, server_setup
 from raftstorm.harness.backends.compose.images import BUILD_REPOSITORY, Image, Upgrade, image_volumes
 from raftstorm.harness.backends.compose.observation import LONG_TIMEOUT_S, Observer
 from raftstorm.harness.backends.compose.port_plan import PortPlan
@@ -39,7 +40,7 @@ from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
 from raftstorm.harness.errors import CannotRun, HelperFailed
-from raftstorm.harness.plugins.backend import ClientProbe, StartHook
+from raftstorm.harness.plugins.backend import ClientProbe, ServerSetup, StartHook
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts
@@ -138,6 +139,20 @@ class ComposeCluster(DockerCluster):
             except CannotRun as error:
                 log.warning("%s", error)
         return logs
+
+    def server_setups(self) -> dict[str, ServerSetup]:
+        return {name: server_setup(service, self._images[name]) for name, service in self._project.services.items()}
+
+    async def read_data(self, name: str, admits: Callable[[str, int], bool], add: Callable[[str, bytes], None]) -> None:
+        container = self._containers[name]
+        holder = await container.call("inspect", partial(self.client.api.inspect_container, self._resource_name(name)))
+        # What a volume got from an image or from the host has kept its older time.
+        since_s = int(datetime.fromisoformat(holder["Created"]).timestamp())
+        volumes = self._project.volumes(name, self._traits.data_directory, self._image_volumes(name))
+        targets = {each.target for each in volumes if each.kind != "inline" and self._project.holds_node_data(each)}
+        for target in sorted(targets):
+            if not any(target.startswith(f"{outer}/") for outer in targets):
+                await container.call("copy files from", partial(container.read_files, target, since_s, admits, add))
 
     def capabilities(self, world: World, system: System) -> Capabilities:
         unsupported = self._project.unsupported_capabilities(self._traits.data_directory, self._image_volumes)

@@ -4,13 +4,16 @@ from __future__ import annotations
 
 import asyncio
 import re
+import tarfile
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from math import ceil
+from pathlib import Path
 from threading import Thread
+from types import SimpleNamespace
 from typing import Any, Final, Literal, TypeVar
 
 import docker
@@ -23,6 +26,7 @@ from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.docker.engine import engine_errors
 from raftstorm.harness.backends.uncancellable_tasks import in_thread
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.plugins.backend import ServerSetup
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.shell import assertion_files
 from raftstorm.results.storage.masking import mask
@@ -71,6 +75,15 @@ def container_spec(service: Service, image: Image, mounts: Sequence[Mount]) -> C
     assignments = [entry.partition("=") for entry in defaults.get("Env") or ()]
     environment = {name: value for name, _, value in assignments} | dict(service.environment)
     return ContainerSpec(argv, environment, list(mounts), dict(service.host_options), dict(service.create_options))
+
+
+def server_setup(service: Service, image: Image) -> ServerSetup:
+    variables = [f"{name}={value}" for name, value in service.environment.items()]
+    mounted = {each.target: Path(each.source) for each in service.volumes if each.kind == "bind"}
+    inline = {each.target: each.source for each in service.volumes if each.kind == "inline"}
+    inputs = [*mounted.values(), *([Path(service.build.get("context", "."))] if service.build else [])]
+    command = [*variables, *container_spec(service, image, ()).argv]
+    return ServerSetup(command, {**mounted, **inline}, [path for path in inputs if path.exists()])
 
 
 class ServiceContainer:
@@ -152,6 +165,22 @@ class ServiceContainer:
         current = await self.call("read the log of", lambda: self._api.logs(self.name, timestamps=stamped))
         earlier = self._earlier_stamped_log if stamped else self._earlier_log
         return earlier + current
+
+    def read_files(
+        self, directory: str, since_s: int, admits: Callable[[str, int], bool], add: Callable[[str, bytes], None]
+    ) -> None:
+        """Passes on the regular files that were modified since a time. It blocks, and works after an exit too."""
+        chunks, _ = self._api.get_archive(self.name, directory, chunk_size=1 << 16)
+        stream: Any = SimpleNamespace(read=lambda size: next(chunks, b""))  # tarfile buffers what it did not ask for
+        try:
+            with tarfile.open(fileobj=stream, mode="r|") as archive:
+                for entry in archive:
+                    name = str(Path(directory).parent / entry.name).lstrip("/")
+                    is_new = entry.isreg() and entry.mtime >= since_s
+                    if is_new and admits(name, entry.size) and (file := archive.extractfile(entry)):
+                        add(name, file.read())
+        except tarfile.TarError as error:
+            raise CannotRun(f"Docker's copy of {directory} is incomplete: {error}.") from error
 
     async def start_log_mirror(self) -> None:
         if self.log_mirror is None:

@@ -5,8 +5,9 @@ from __future__ import annotations
 import os
 import signal
 import threading
+import time
 from collections.abc import Callable
-from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor
+from concurrent.futures import Future, ProcessPoolExecutor, ThreadPoolExecutor, wait
 from concurrent.futures.process import BrokenProcessPool
 from contextlib import ExitStack
 from multiprocessing import connection, parent_process
@@ -16,8 +17,9 @@ from typing import Final
 
 from raftstorm.harness import node_loader
 from raftstorm.harness.errors import RaftstormError
-from raftstorm.harness.execution.batch.runner import IS_CANCELLED, Executor, R, T, WorkerDied
+from raftstorm.harness.execution.batch.runner import IS_CANCELLED, TICK_S, Executor, R, T, WorkerDied
 from raftstorm.harness.run.checking.time_budgets import available_cpus
+from raftstorm.harness.run.interrupts import ABORTS_S
 from raftstorm.harness.run.runtime_tuning import tune_process
 from raftstorm.python_child import process_pool
 
@@ -27,6 +29,8 @@ PRELOADED: Final = (
     "raftstorm.workloads.client",
 )
 """The fork server imports these modules once, on behalf of all workers."""
+ABORT_GRACE_S: Final = 15.0
+"""How long a worker has after the second interrupt to remove its cluster, before it is killed."""
 _LOADED_NODE: Final = ExitStack()
 """Keeps a worker's node source loaded between tasks, because importing it takes seconds."""
 
@@ -83,7 +87,12 @@ class ProcessExecutor(ThreadExecutor):
     def _execute(self, function: Callable[[T], R], task: T) -> R:
         worker = self._idle.get()
         try:
-            return worker.submit(_call_with_node_source, function, task).result()
+            submitted_s, future = time.monotonic(), worker.submit(_call_with_node_source, function, task)
+            while not wait([future], TICK_S).done:
+                if any(submitted_s < abort_s < time.monotonic() - ABORT_GRACE_S for abort_s in ABORTS_S):
+                    for process in worker._processes.values():  # Python 3.14 has kill_workers()
+                        process.kill()
+            return future.result()
         except BrokenProcessPool as error:
             worker.shutdown(wait=False)
             worker = _create_worker()

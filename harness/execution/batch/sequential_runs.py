@@ -42,7 +42,7 @@ def execute_with_display(run: SeriesRun) -> tuple[dict[str, Any], bool]:
     with display(progress) as output:
         output.echo(f"run {run.folder.name}, seed {run.experiment.seed}, in {run.folder.path}")
         try:
-            return dispatch.execute(run.plan, run.folder, progress, output)
+            return dispatch.execute(run.plan, run.folder, progress, output, keep_data=True)
         except BaseException:
             run.folder.discard_if_empty()
             raise

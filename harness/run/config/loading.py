@@ -109,7 +109,8 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     """Merges layers of options, later ones winning, into a plan. Raises BadInput for invalid options."""
     options = _merge(layers)
     if options.get("param"):  # the parameters of a stored run have their secrets masked
-        options["param"] = [known_secrets().reveal(str(setting)) for setting in options["param"]]
+        latest = {str(setting).partition("=")[0]: str(setting) for setting in options["param"]}
+        options["param"] = [known_secrets().reveal(setting) for setting in latest.values()]
     is_system_given = "system" in options
     options["system"] = plugins.register_system(options.get("system", OPTIONS["system"].default))
     system = select_plugins(options)  # this also rewrites `options`

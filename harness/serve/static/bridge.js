@@ -1,6 +1,7 @@
 // Injected into the report: sends its current view to the parent page, and shows the view that the parent requests.
 "use strict";
 (() => {
+  addEventListener("DOMContentLoaded", () => document.getElementById("kept-data")?.remove());  // these files are not served
   if (parent === self) {
     // The report was opened outside its frame. Go to the run page, which has the comments.
     if (!location.search) location.replace("./" + location.hash);

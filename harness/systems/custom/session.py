@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import logging
 import sys
+import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from concurrent.futures import Future
 from dataclasses import dataclass, field
@@ -59,6 +60,8 @@ class ClientErrors:
     client: type[Any]
     logged: set[tuple[str, type]] = field(default_factory=set)
     closing: set[Future[Outcome]] = field(default_factory=set)
+    blocked: dict[Future[Outcome], tuple[str, float]] = field(default_factory=dict)
+    """The abandoned calls that have not returned, each with its node and the time at which it was abandoned."""
     close_bug: BaseException | None = None
     """A programming error in `close`. That method runs in the background, so this is raised when the run ends."""
     nodes: Mapping[str, Node] = field(default_factory=dict)
@@ -208,6 +211,9 @@ class ClientSession:
             return
         thread = connection.thread
         blocked = connection.call is not None and connection.call.running() and not thread.cancel()
+        if blocked and connection.connected and connection.call is not None:
+            self._errors.blocked[connection.call] = self._node.name, time.monotonic()
+            connection.call.add_done_callback(self._errors.blocked.pop)
         if blocked and connection.connected and not uses_native_code(connection.client):
             # Closing a connection from another thread is the only way to interrupt a blocking call.
             thread.stop()

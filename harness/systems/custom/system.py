@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import asyncio
+import time
+from collections import Counter
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
 from copy import copy
@@ -162,6 +164,11 @@ class ClientSystem(BaseSystem):
             raise self._errors.close_bug
         if self._program is not None and (contradiction := self._program.problems.contradiction):
             raise PluginError(f"The recorded outcomes cannot be trusted, because {contradiction}.")
+
+    def blocked_calls(self) -> dict[str, int]:
+        """Counts by node the calls that are still waiting on their connections, well after they timed out."""
+        calls = self._errors.blocked.copy().values()
+        return dict(Counter(node for node, since_s in calls if time.monotonic() - since_s > CLOSE_TIMEOUT_S))
 
     def _membership(self, world: World, nodes: Sequence[Node]) -> ClientMembership:
         self._enter(world)

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.cluster.node_timelines import UNAVAILABLE
 from raftstorm.checkers.crash_points import REMOVING
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, ServerExit
+from raftstorm.checkers.servers.server_exits import ORDERLY_CODES, ServerExit, split_logs
 from raftstorm.results.analysis.cause.damaged_files import DISK_ERRORS, Damage, damage_of, names_file, shared_words
 from raftstorm.results.analysis.cause.direct_violations import crash_error
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, REPLICATION_NS, crash_effect, victims
@@ -76,6 +76,16 @@ def _exits_like_crash(exits: Sequence[ServerExit], crash_ns: int, since_ns: int)
     return [each for each in exits if each.code == reported.code and each.time >= since_ns]
 
 
+def _not_elsewhere(exits: Sequence[ServerExit], location: object, log: str) -> Sequence[ServerExit]:
+    """Leaves out the exits by a signal whose backtraces show another location. They all have the same code."""
+    if not location:
+        return exits
+    crashes = (
+        (exited, exited.crash(lines) if exited.signalled else None) for exited, lines, _ in split_logs(exits, {"": log})
+    )
+    return [exited for exited, crash in crashes if not crash or crash.location in ("", location)]
+
+
 class Crash:
     """What is known about a server around the crash that an anomaly reports at `time`."""
 
@@ -88,7 +98,8 @@ class Crash:
         self._last_response_in_run_ns = max(responses_ns, default=0)
         self.responded_ns = max((response for response in responses_ns if response < time), default=None)
         """The last response before the crash."""
-        self._crashes = _exits_like_crash(self.exits, time, since_ns=self.responded_ns or 0)
+        alike = _not_elsewhere(self.exits, anomaly.details.get("location"), evidence.logs.get(self.node, ""))
+        self._crashes = _exits_like_crash(alike, time, since_ns=self.responded_ns or 0)
         self.failed_ns = min([time, *(crash.time for crash in self._crashes)])
         self.healthy_until_ns = self.failed_ns if self.responded_ns is None else self.responded_ns
 

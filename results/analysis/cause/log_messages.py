@@ -1,8 +1,8 @@
 """Selects the lines of the servers' logs that bear on an anomaly.
 
 A server under faults logs errors all the time, so a line that merely coincides with an anomaly is not quoted. It must
-name the key, or report a change in the role or the data of a suspect. Lines whose time on the run's clock is not known
-to within a second are ignored.
+name the key, or have a template that is rare in this run. Only to infer an election or a replacement of data does the
+wording count. An event needs a line whose time on the run's clock is known to within a second.
 """
 
 from __future__ import annotations
@@ -15,9 +15,13 @@ from typing import Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.cluster.node_timelines import Leadership
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, POLL_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
-from raftstorm.results.model.logs.lines import WARNING, find_timestamp
+from raftstorm.results.model.logs.lines import ARRIVAL_NS, WARNING, Line, find_timestamp
+from raftstorm.results.model.logs.templates import MAX_CHARACTERS as MAX_READ_CHARACTERS
+from raftstorm.results.model.logs.templates import Template
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.untrusted_values import mapping, plain
 
@@ -26,6 +30,8 @@ BEFORE_NS: Final = 500_000_000
 MAX_CHARACTERS: Final = 120
 MAX_UNCERTAINTY_NS: Final = 1_000_000_000
 MIN_REPEATS: Final = 3
+ROUTINE_FACTOR: Final = 3
+"""A template is routine if each node logs it more than this often for each fault."""
 _LEVEL: Final = re.compile(
     r"^(?:/[\w-]+]|<\d+\.\d+\.\d+>|\d+\|\w+\|[A-Z]+\||(?![-+][a-z])\W|UTC\b|\d+\]|INFO\b"
     r"|(?i:INFO?|LOG|NOTICE|DEBUG|WRN|ERR|FTL|WARN(?:ING)?|ERROR|FATAL)\b(?=[]:]))*"
@@ -33,21 +39,16 @@ _LEVEL: Final = re.compile(
 """Matches what precedes a message once its timestamp is removed: a level, a process id and punctuation."""
 REPLACED_DATA: Final = re.compile(
     r"roll(?:ing|ed)? ?back(?!:| manager| segment)|(?<!to )truncat|diverg|rewinding|_rewind|flushing old|repair"
-    r"|(?:install|restor|appl|load)(?:ed|ied) .*snapshot",
-    re.I,
-)
-ROLE_CHANGE: Final = re.compile(
-    r"demot|promot|step(?:ping|ped|s)? ?down|relinquish|became (?:leader|follower)|mode enabled|switch-master"
-    r"|(?:lost|acquir\w+) (?:leader|lock)",
+    r"|(?:install|restor|appl|load)(?:ed|ied) .{,120}snapshot",
     re.I,
 )
 _ELECTED: Final = re.compile(
-    r"(?:became|becoming|entering|transition\w* to|promoted\b.* to|->) (?:the )?(?:leader|primary|master)"
-    r"|master mode enabled|election won|won (?:the )?election|self is new .*leader|\bLEADING\b",
+    r"(?:became|becoming|entering|transition\w{,3} to|promoted\b.{,80} to|->) (?:the )?(?:leader|primary|master)"
+    r"|master mode enabled|election won|won (?:the )?election|self is new .{,80}leader|\bLEADING\b",
     re.I,
 )
 _ERROR: Final = re.compile(r"\b(?:err|error|fatal|ftl)\b", re.I)
-_VARIABLE: Final = re.compile(r"\w*\d\w*")
+_NUMBER: Final = re.compile(r"(?<![^\W_])-?\d+")
 NETWORK_ERROR: Final = re.compile(
     r"connection (?:refused|reset)|broken pipe|i/o timeout|deadline exceeded|no route|\bEOF\b|dial tcp|closed network",
     re.I,
@@ -68,14 +69,80 @@ class LogLine(NamedTuple):
     number: int
     text: str
     log: str
+    earliest: int
+    latest: int
 
     def claim(self) -> Claim:
-        return Claim(text=log_message(self.text), time=self.time, node=self.log, log_line=self.number)
+        time, by = (self.time, None) if self.latest - self.earliest <= ARRIVAL_NS else (self.earliest, self.latest)
+        return Claim(text=log_message(self.text), time=time, by=by, node=self.log, log_line=self.number)
 
 
 def mention_of(name: str) -> re.Pattern[str]:
     """Returns a pattern for a name with no letter or digit next to it."""
     return re.compile(rf"(?<![^\W_]){re.escape(name)}(?![^\W_])")
+
+
+def lines_naming(operations: Sequence[Operation], log: str, evidence: Evidence) -> list[Line]:
+    """Returns the lines since an anomaly's last update that have its key and its value."""
+    updates = [op for op in operations if op.f not in OBSERVING and op.key]
+    if not updates:
+        return []
+    key, sent_ns, value = updates[-1].key or "", updates[-1].invoke.time, _written(updates[-1])
+    mention = mention_of(key)
+    lines = [line for line in evidence.log_lines(log) if key in line.text and mention.search(line.text)]
+    if isinstance(value, int):
+        lines = _with_number(value, key, lines, evidence.log_templates[log] if lines else (), evidence)
+    elif isinstance(value, str):
+        lines = [line for line in lines if mention_of(value).search(line.text)]
+    return [line for line in lines if line.latest >= sent_ns]
+
+
+def _written(update: Operation) -> object:
+    value = update.invoke.value
+    return value[-1] if update.f == "cas" and isinstance(value, list) and value else value
+
+
+def _with_number(
+    value: int, key: str, lines: Sequence[Line], templates: Sequence[Template], evidence: Evidence
+) -> list[Line]:
+    """Returns the lines that have a number in the place where their template has the key's values.
+
+    Values are small, so an index or a size may equal one by chance. The place is that which fits the key's updates
+    best, and then the first after the key."""
+    written, mention = {str(_written(op)) for op in evidence.on_key(key)}, mention_of(key)
+    columns: dict[Template, dict[int, list[tuple[str, Line]]]] = {}
+    for line in lines:
+        message = line.text[line.timestamp.end if line.timestamp else 0 :]
+        before, after, *_ = *mention.split(message, maxsplit=1), ""
+        numbers = _NUMBER.findall(after, 0, MAX_CHARACTERS) + _NUMBER.findall(before[-MAX_CHARACTERS:])[::-1]
+        for place, number in enumerate(numbers):
+            columns.setdefault(templates[line.number - 1], {}).setdefault(place, []).append((number, line))
+
+    def fit(column: list[tuple[str, Line]]) -> int:
+        return sum(1 if number in written else -1 for number in dict(column))
+
+    best = (max(places.values(), key=fit) for places in columns.values())
+    return sorted(line for column in best if fit(column) > 0 for number, line in column if number == str(value))
+
+
+def rare_lines(log: str, begin: int, end: int, evidence: Evidence, near: Sequence[int]) -> list[Line]:
+    """Returns a line for each rare template in a period: the rarest first, and then the closest to the times `near`.
+
+    A template is rare if there is at most one line for each node and fault, and the node's first start had none."""
+    limit = len(evidence.nodes) * max(1, len(evidence.faults))
+    lines = [*zip(evidence.log_lines(log), evidence.log_templates.get(log, ()), strict=False)]
+    main_ns = next((phase.begin or 0 for phase in evidence.phases if phase.name == "main"), 0)
+    at_start = {template for line, template in lines if (line.time or 0) < main_ns}
+    ranked = [
+        (count, min(abs(line.time - time) for time in near), line, template)
+        for line, template in lines
+        if line.timestamp and line.time is not None and max(begin, 0) <= line.time <= end
+        if template and template not in at_start and (count := evidence.template_counts[template]) <= limit
+    ]
+    closest: dict[Template, Line] = {}
+    for _, _, line, template in sorted(ranked):
+        closest.setdefault(template, line)
+    return [line for line in closest.values() if not NETWORK_ERROR.search(line.text)]
 
 
 def warning_about(event: Claim, evidence: Evidence) -> Claim | None:
@@ -108,8 +175,8 @@ def lines_between(log: str, topic: re.Pattern[str], begin: int, end: int, eviden
 def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim | None:
     """Returns an error that a node kept logging in a period, unless it had done so before or another log has it too."""
 
-    def template(line: LogLine) -> str:
-        return _VARIABLE.sub("", log_message(line.text))
+    def template(line: LogLine) -> Template:
+        return evidence.log_templates[line.log][line.number - 1]
 
     earliest = -end  # lines from the servers' start-up have negative times
     errors = [line for log in evidence.logs for line in lines_between(log, _ERROR, earliest, end, evidence)]
@@ -124,16 +191,22 @@ def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim 
 
 
 def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> Claim | None:
-    """Returns the last message on a topic in a period, unless it is from the start-up or about another group."""
+    """Returns the last message on a topic in a period, unless it is routine, from start-up or about another group."""
     start_up_ns = min(NEAR_NS, evidence.faults[0].from_ns) if evidence.faults else NEAR_NS
     lines = [line for log in logs for line in lines_between(log, topic, max(begin, start_up_ns), end, evidence)]
+    routine = ROUTINE_FACTOR * max(1, len(evidence.nodes)) * max(1, len(evidence.groups)) * (1 + len(evidence.faults))
     for line in sorted(lines, reverse=True):
-        # A node of several groups must say which one it means.
-        is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
-        is_own = not is_shared or (evidence.group_name and mention_of(evidence.group_name).search(line.text))
-        if is_own and affirms(log_message(line.text), topic):
+        if evidence.template_counts[evidence.log_templates[line.log][line.number - 1]] > routine:
+            continue
+        if concerns_group(line, evidence) and affirms(log_message(line.text), topic):
             return line.claim()
     return None
+
+
+def concerns_group(line: LogLine, evidence: Evidence) -> bool:
+    """A node of several replication groups must say which one it means."""
+    is_shared = sum(line.log in group.timelines for group in evidence.groups.values()) > 1
+    return not is_shared or bool(evidence.group_name and mention_of(evidence.group_name).search(line.text))
 
 
 def affirms(message: str, topic: re.Pattern[str]) -> bool:
@@ -161,7 +234,11 @@ def election_of(leadership: Leadership, evidence: Evidence) -> Claim:
 
 def _logged_election(node: str, begin: int, end: int, evidence: Evidence) -> Claim | None:
     line = last_line([node], _ELECTED, begin, end, evidence)
-    return None if line is None else msgspec.structs.replace(line, text="became leader", fact="leader")
+    return (
+        None
+        if line is None or not line.moment.is_precise
+        else msgspec.structs.replace(line, text="became leader", fact="leader")
+    )
 
 
 def recent_election(time: int, evidence: Evidence) -> Claim | None:
@@ -176,10 +253,14 @@ def recent_election(time: int, evidence: Evidence) -> Claim | None:
 
 
 def _timed_lines(log: str, evidence: Evidence) -> Iterator[LogLine]:
-    """Yields the lines of a log whose timestamps can be aligned with the history."""
-    for line in evidence.log_lines(log):
+    return with_times(evidence.log_lines(log), log)
+
+
+def with_times(lines: Sequence[Line], log: str) -> Iterator[LogLine]:
+    """Yields those lines of a log whose timestamps can be aligned with the history."""
+    for line in lines:
         if line.time is not None and line.timestamp and line.latest - line.earliest <= MAX_UNCERTAINTY_NS:
-            yield LogLine(line.time, line.number, line.text, log)
+            yield LogLine(line.time, line.number, line.text, log, line.earliest, line.latest)
 
 
 def log_message(line: str) -> str:
@@ -187,10 +268,12 @@ def log_message(line: str) -> str:
     message = _structured_message(line) if line.startswith("{") else ""
     if not message:
         timestamp = find_timestamp(line)
-        rest = line[timestamp.end if timestamp else 0 :]
+        rest = line[timestamp.end if timestamp else 0 :][:MAX_READ_CHARACTERS]
         if (level := WARNING.search(rest, 0, 30)) is not None:
             rest = rest[level.end() :]
-        message = _LEVEL.sub("", rest).strip()
+        message = _LEVEL.sub("", rest)
+        prefix = rest.removesuffix(message)
+        message = (prefix[len(prefix.rstrip("[(<{'\"`/")) :] + message).strip()
     if len(message) > MAX_CHARACTERS:
         breaks = [found.start() for found in _ATTRIBUTE.finditer(message, 0, MAX_CHARACTERS)]
         message = message[: breaks[-1]] if breaks else message

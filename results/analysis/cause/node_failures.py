@@ -11,6 +11,7 @@ from collections.abc import Sequence
 from msgspec.structs import replace
 
 from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
 from raftstorm.results.analysis.cause.account import describe_candidates
 from raftstorm.results.analysis.cause.crash_timeline import LAST_RESPONSE, Crash, crash_time, served_times
@@ -24,9 +25,9 @@ from raftstorm.results.analysis.cause.related_faults import before_crash, last_s
 from raftstorm.results.analysis.cause.suspects import Suspects
 from raftstorm.results.analysis.cause.ties import with_account
 from raftstorm.results.model.fault_intervals import Fault
-from raftstorm.results.storage.claims import FRAME, UNKNOWN, Cause, Claim, cause
+from raftstorm.results.storage.claims import CAVEAT, FRAME, UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import listing, plain, whole
+from raftstorm.results.storage.untrusted_values import listing, mapping, plain, whole
 
 
 def crash_cause(violation: Cause, anomalies: Sequence[StoredAnomaly], evidence: Evidence) -> Cause:
@@ -58,7 +59,7 @@ def crash_cause(violation: Cause, anomalies: Sequence[StoredAnomaly], evidence: 
         notes=(*frames, *caveats_of(_suspected_damages(crash, related.faults, is_logged=bool(logged)))),
     )
     events = [*_exit_at_disk_error(crash, related.faults), *logged, crash.event()]
-    suspects = Suspects({crash.node: (crash.healthy_until_ns - NEAR_NS, crash.failed_ns)}, events)
+    suspects = Suspects({crash.node: (crash.healthy_until_ns - NEAR_NS, crash.failed_ns)}, events, error=crash.error)
     return with_account(explained, suspects, related, evidence)
 
 
@@ -102,4 +103,15 @@ def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> C
     if node and (error := lasting_error(node, since_ns, until_ns, evidence)):
         claims.append(replace(error, text=f", and {who} then kept logging: {error.text}"))
     suspects = Suspects(dict.fromkeys(related.nodes or evidence.nodes, (served_ns - NEAR_NS, related.end_ns)))
-    return with_account(cause(UNKNOWN, claims, [position]), suspects, related, evidence)
+    explained = replace(cause(UNKNOWN, claims, [position]), notes=blocked_calls(evidence))
+    return with_account(explained, suspects, related, evidence)
+
+
+def blocked_calls(evidence: Evidence) -> tuple[Claim, ...]:
+    """Returns a caveat if the test's own client may be using up a server's connections."""
+    calls = mapping(evidence.run.get("blocked_calls"))
+    if not (count := sum(whole(each) or 0 for each in calls.values())):
+        return ()
+    held = f"{plural(count, 'timed-out call')} of the test's client still held connections"
+    text = f"{held} to {plain(join_and(sorted(calls)), 200)}. A timeout in the client's library would release them"
+    return (Claim(text=text, fact=CAVEAT),)

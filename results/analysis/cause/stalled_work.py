@@ -22,6 +22,7 @@ from raftstorm.results.analysis.cause.disruptions import crash_effect, not_known
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_time
 from raftstorm.results.analysis.cause.log_messages import NETWORK_ERROR, log_message
+from raftstorm.results.analysis.cause.node_failures import blocked_calls
 from raftstorm.results.analysis.cause.related_faults import in_interval, related_faults
 from raftstorm.results.model.logs.lines import WARNING, Line
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
@@ -96,7 +97,7 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
     stopped_with_fault = stopped_ns < fault.until_ns + IN_PROGRESS_NS
     since_ns = fault.from_ns if stopped_with_fault else stopped_ns - IN_PROGRESS_NS
     claims += logged_reason(since_ns, until_ns, replica, evidence)
-    return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED)
+    return replace(cause(UNKNOWN, claims, [position]), circumstance=STALLED, notes=blocked_calls(evidence))
 
 
 def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:

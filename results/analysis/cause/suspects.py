@@ -38,6 +38,8 @@ class Suspects(NamedTuple):
     """What the anomaly consists of, such as a write and the read that missed it. The failure is the last."""
     write_ns: int = 0
     """When the missed or mishandled write was sent or last seen. Without such a write, the start of the run."""
+    error: str = ""
+    """The error of a crash, which its events need not repeat."""
 
     @property
     def end_ns(self) -> int:

@@ -7,6 +7,7 @@ form the account of a cause. It states what happened, and never that this was th
 from __future__ import annotations
 
 from collections.abc import Iterator
+from itertools import islice
 from typing import Final
 
 from msgspec.structs import replace
@@ -23,14 +24,18 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.formatting import format_duration
 from raftstorm.results.analysis.cause.log_messages import (
     REPLACED_DATA,
-    ROLE_CHANGE,
+    concerns_group,
     last_line,
+    lines_naming,
     logs_of,
+    rare_lines,
     recent_election,
     warning_about,
+    with_times,
 )
 from raftstorm.results.analysis.cause.related_faults import Related
 from raftstorm.results.analysis.cause.suspects import Suspects
+from raftstorm.results.model.logs.lines import WARNING
 from raftstorm.results.storage.claims import MAX_CONTEXT, MAX_EVENTS, Cause, Claim
 
 
@@ -81,11 +86,28 @@ def _tied_events(suspects: Suspects, evidence: Evidence) -> list[Claim]:
     return [event for tie in TIES for event in tie(suspects, evidence)]
 
 
-def _changed_roles(suspects: Suspects, evidence: Evidence) -> Iterator[Claim]:
-    """A promotion or a demotion was logged just before a suspect went wrong. That is only context."""
-    for node, (_, end) in suspects.periods.items():
-        if line := last_line(logs_of(node, evidence), ROLE_CHANGE, end - NEAR_NS, end, evidence):
-            yield line
+def _value_named(suspects: Suspects, evidence: Evidence) -> Iterator[Claim]:
+    """A node logged the key and the value. The suspects come first."""
+    operations = evidence.operations_at(event.operation for event in suspects.events if event.operation is not None)
+    for log in sorted(evidence.logs, key=lambda log: log not in suspects.periods):
+        lines = [
+            line for line in with_times(lines_naming(operations, log, evidence), log) if line.time <= suspects.end_ns
+        ]
+        if lines:
+            yield lines[-1].claim()
+
+
+def _rare_line(suspects: Suspects, evidence: Evidence, *, only_warnings: bool) -> list[Claim]:
+    """An unusual line, preferably a warning, was logged just before a suspect went wrong. That is only context."""
+    lines = [
+        line
+        for node, (_, end) in suspects.periods.items()
+        for log in logs_of(node, evidence)
+        for line in with_times(rare_lines(log, max(end - NEAR_NS, suspects.write_ns), end, evidence, near=[end]), log)
+        if concerns_group(line, evidence) and line.claim().text not in suspects.error
+    ]
+    warnings = [line for line in lines if WARNING.search(line.text)]
+    return [line.claim() for line in (warnings if warnings or only_warnings else lines)[:1]]
 
 
 def explanation(suspects: Suspects, related: Related, evidence: Evidence, prefix: str = "") -> list[Claim]:
@@ -107,9 +129,10 @@ def with_account(cause: Cause, suspects: Suspects, related: Related, evidence: E
         event = event_from_side(fault, related.nodes, evidence)
         faults.append(replace(event, text=event.text + lost_files(fault, event.node or "")))
     tied = _tied_events(suspects, evidence)
-    context = [*faults[:1], *tied[:1], *faults[1:2], *tied[1:], *faults[2:]]
-    if len(context) < 2:
-        context += _changed_roles(suspects, evidence)
+    named = [*islice(_value_named(suspects, evidence), 2)]
+    context = [*faults[:1], *tied[:1], *named[:1], *faults[1:2], *tied[1:], *named[1:], *faults[2:]]
+    if len(context) < MAX_CONTEXT:
+        context += _rare_line(suspects, evidence, only_warnings=len(context) > 1 or bool(suspects.error))
     distinct: dict[object, Claim] = {}
     for event in (*reversed(suspects.events), *context):
         distinct.setdefault((event.node, event.time, event.fault, event.operation, event.log_line), event)

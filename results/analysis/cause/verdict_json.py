@@ -11,19 +11,24 @@ from urllib.parse import quote
 
 import msgspec
 
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.operation import OBSERVING
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.cause.analysis import causes
-from raftstorm.results.analysis.cause.evidence import Evidence
+from raftstorm.results.analysis.cause.evidence import Evidence, writes
 from raftstorm.results.analysis.cause.formatting import operation_claim
 from raftstorm.results.analysis.cause.hypotheses import VERBS
+from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.log_messages import warning_about
 from raftstorm.results.analysis.cause.missed_writes import find_miss
 from raftstorm.results.analysis.cause.related_faults import members_differ
 from raftstorm.results.analysis.failure_signature import failure_groups, signatures
 from raftstorm.results.analysis.read_consistency import stale_reads
+from raftstorm.results.analysis.triggers import UNACKNOWLEDGED
 from raftstorm.results.storage.claims import UNKNOWN, Cause, Claim, cause
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.storage.untrusted_values import listing, mapping, plain
 
 _HYPOTHESIS_KINDS: Final = frozenset(VERBS)
 AROUND_NS: Final = 50_000_000
@@ -39,7 +44,7 @@ def with_causes(verdict: Mapping[str, Any], evidence: Evidence) -> dict[str, Any
     head = {"verdict": verdict.get("verdict"), "cause": next(iter(serialized), None), "other_causes": serialized[1:]}
     rest = {name: value for name, value in verdict.items() if name not in head}
     if found:
-        anomalies = verdict["anomalies"]
+        anomalies = [_with_acknowledgement(anomaly, evidence) for anomaly in verdict["anomalies"]]
         if not members_differ(decode_verdict(verdict).anomalies):  # otherwise one may keep what another has lost
             anomalies = [_with_time_of_return(anomaly, evidence) for anomaly in anomalies]
         rest["anomalies"] = _with_suspected_writes(anomalies, found, evidence)
@@ -59,6 +64,22 @@ def _with_logged_error(result: dict[str, Any], evidence: Evidence) -> dict[str, 
     if error is None:
         return result
     return result | {"reason": f"{result['reason']}. This concerns {plain(key, 200)}. {error.as_sentence()}"}
+
+
+def _with_acknowledgement(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
+    """Marks the loss of a value that a read had returned, if no acknowledged write was lost with it."""
+    operations = evidence.operations_at(anomaly.get("operations") or ())
+    if anomaly.get("kind") not in ("lost-write", "lost-element") or not operations:
+        return anomaly
+    read = max(operations, key=lambda op: op.done_ns)
+    done = [op for op in evidence.on_key(read.key) if op.outcome is EventType.OK and op.invoked < read.returned]
+    updates = [op for op in done if op.f not in OBSERVING and (op.f != "cas" or op.matched)]
+    if anomaly["kind"] == "lost-write":
+        is_intact = not updates or writes(updates[-1], read.value)
+    else:
+        listed = {*map(canonical, listing(read.value))}
+        is_intact = all(canonical(op.invoke.value) in listed for op in updates)
+    return anomaly | {"details": {**anomaly.get("details", {}), UNACKNOWLEDGED: True}} if is_intact else anomaly
 
 
 def _with_time_of_return(anomaly: dict[str, Any], evidence: Evidence) -> dict[str, Any]:
@@ -111,7 +132,10 @@ def find_causes(checked: AnyVerdict, evidence: Evidence) -> list[Cause]:
         return []
     anomalies = verdict.anomalies
     try:
-        return causes(anomalies, evidence, stale_reads(verdict, evidence))
+        return [
+            msgspec.structs.replace(each, excerpt=log_excerpt(anomalies[each.anomalies[0]], each, evidence))
+            for each in causes(anomalies, evidence, stale_reads(verdict, evidence))
+        ]
     except Exception as error:
         what = f"not known: the analysis failed with {type(error).__name__}: {error}"
         return [cause(UNKNOWN, [Claim(text=what)], range(len(anomalies)))]

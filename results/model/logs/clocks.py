@@ -70,7 +70,10 @@ class Clock:
     foreign: bool = False
     """True if the clock differs from the harness's by an amount that nobody measured."""
     written: Sequence[tuple[int, int]] = ()
-    """When lines without a timestamp were written, as (line number, time). A time also covers the following lines."""
+    """What earlier releases recorded in place of `arrivals`, only for the lines without a timestamp."""
+    arrivals: Sequence[tuple[int, int | None]] = ()
+    """When lines reached the backend, as (line number, time). An entry also covers the following lines. It has no time
+    if their own timestamps agree with their arrival, and are at least as fine."""
 
     @cached_property
     def year(self) -> int:

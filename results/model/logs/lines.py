@@ -2,7 +2,8 @@
 
 The first half of this file parses timestamps. The second half, `place`, turns them into true times:
 
-1. Find each line's *candidates*: the periods in which the node's clock may have shown the line's timestamp.
+1. Find each line's *candidates*: the periods in which the node's clock may have shown the line's timestamp. Its
+   arrival, if the backend recorded that, decides among them.
 2. Drop the candidates that contradict the order of the lines.
 3. Estimate each line's time from its remaining candidates.
 4. Bound that time. A line without candidates lies between its neighbours.
@@ -22,12 +23,15 @@ from bisect import bisect_right
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from functools import lru_cache
+from operator import itemgetter
 from typing import Final, NamedTuple
 
 from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock, Range
 
 DISORDER_NS: Final = 50_000_000
 """Threads and processes that share a log may write their lines this far out of order."""
+ARRIVAL_NS: Final = 10_000_000
+"""The precision with which the arrival of lines is recorded."""
 _ZONE_STEP_NS: Final = 900 * NS
 _MIN_ZONE_NS: Final = 3600 * NS
 _MAX_ZONE_NS: Final = 14 * 3600 * NS
@@ -35,7 +39,7 @@ _MAX_ZONE_NS: Final = 14 * 3600 * NS
 WARNING: Final = re.compile(
     r'"level":"(?:warn|error|fatal|panic)"|"s":"[WEF]"|\[(?:WRN|ERR|FTL|Warning)\]|\b(?:WARN(?:ING)?|ERROR|FATAL|PANIC)\b'
     r"|\bCRITICAL\b"
-    r"|\[(?:warn(?:ing)?|error|critical)\]|\blevel=(?:warn(?:ing)?|error|fatal)\b| [WEC] \| |^[WEF]\d{4,6} "
+    r"|\[(?:warn(?:ing)?|error|critical)\]|\blevel=(?:warn(?:ing)?|error|fatal)\b| [WEC] \| | [WEF]> |^[WEF]\d{4,6} "
 )
 PREFIX_CHARACTERS: Final = 80
 """In a line of plain text, a time that ends later than this belongs to the message."""
@@ -122,6 +126,10 @@ def place(numbered: Iterable[tuple[int, str]], clock: Clock) -> TimedLog:
     usable_stamps, candidates = [], []
     for number, _, stamp in lines:
         usable_stamp, periods = _candidates(number, stamp, zone_ns, clock)
+        earlier_records = bisect_right(clock.arrivals, number, key=itemgetter(0))
+        if earlier_records and (arrival_ns := clock.arrivals[earlier_records - 1][1]) is not None:
+            usable_stamp = usable_stamp or Timestamp(arrival_ns, ARRIVAL_NS, stamp.end if stamp else 0)
+            periods = [_given_arrival(periods, arrival_ns)]
         usable_stamps.append(usable_stamp)
         candidates.append(periods)
     if len(clock.pieces) > 1:  # the clock's offset changed during the run
@@ -165,6 +173,13 @@ def _candidates(
         return None, []
     _, time_ns = clock.written[earlier_records - 1]
     return Timestamp(time_ns, resolution=DISORDER_NS, end=0), [(time_ns, time_ns + DISORDER_NS)]
+
+
+def _given_arrival(periods: Sequence[Range], arrival_ns: int) -> Range:
+    """A line's own time counts if it is finer, or shows that the line was buffered. It cannot follow the arrival."""
+    arrival = arrival_ns, arrival_ns + ARRIVAL_NS
+    begin, end = max((period for period in periods if period[0] <= arrival_ns + DISORDER_NS), default=arrival)
+    return (begin, end) if end - begin <= ARRIVAL_NS or end < arrival_ns - DISORDER_NS else arrival
 
 
 def _drop_early(candidates: Sequence[list[Range]]) -> list[list[Range]]:

@@ -83,7 +83,7 @@ const Explorer = (() => {
       const what = [`p${data.process[i]}`, H.word("node", i) && `on ${H.word("node", i)}`, H.word("key", i), H.label(i)].filter(Boolean).join(" ");
       return [{ time: H.call[i], text: `invoked: ${what}` }, ...(H.took[i] < 0 ? [] : [{ time: H.end[i], text: `completed: ${what}` }])];
     }).sort((one, other) => one.time - other.time);
-    return { from: marks[0].time, to: marks.at(-1).time, marks };
+    return { from: marks[0].time, to: marks.at(-1).time, marks, key: H.word("key", list.at(-1)) };
   }
 
   // Zooms to the operations, with a margin.

@@ -10,7 +10,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.clocks import NS, UNBOUNDED_NS, Clock
 from raftstorm.results.model.logs.excerpts import LINE_COST, Moment, read_excerpt
-from raftstorm.results.model.logs.lines import DISORDER_NS, WARNING, Line
+from raftstorm.results.model.logs.lines import ARRIVAL_NS, DISORDER_NS, WARNING, Line
 from raftstorm.results.model.run_data import Log, RunData
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.untrusted_values import microseconds, plain
@@ -39,7 +39,7 @@ class _Row(NamedTuple):
 def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> dict[str, Any]:
     """Returns the lines in order of time. Those of logs without timestamps come last."""
     moments = _moments(data.model.faults, views, causes)
-    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines)]
+    claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines, *cause.excerpt)]
     rows: list[_Row] = []
     notes: dict[str, list[str]] = {}
     bytes_left = BUDGET_BYTES
@@ -132,6 +132,7 @@ def _columns(rows: Sequence[_Row]) -> dict[str, Any]:
         "time": [None if row.line.time is None else microseconds(row.line.time) for row in rows],
         "stamped": [int(row.line.timestamp is not None) for row in rows],
         "bounds": {position: _bounds(row.line) for position, row in enumerate(rows) if _is_uncertain(row.line)},
+        "decimals": [3 if row.line.latest - row.line.earliest < ARRIVAL_NS else 2 for row in rows],
         "kind": [row.kind for row in rows],
         "text": texts,
         "skip": [_message_start(row.line, text) for row, text in zip(rows, texts, strict=True)],

@@ -24,8 +24,20 @@ function LogPanel(data, axis, tones) {
     return all.filter((i) => words.every((word) => lower[i].includes(word)));
   }
 
+  // Restricts the panel to the lines that name a key, if the servers logged any.
+  let onKey = new Set();
+  function selectKey(key) {
+    const mention = key && new RegExp(`(?<![A-Za-z0-9])${key.replace(/\W/g, "\\$&")}(?![A-Za-z0-9])`);
+    onKey = new Set(key ? [...data.text.keys()].filter((i) => data.sources[data.source[i]].server && mention.test(data.text[i])) : []);
+    $("log-key").checked = onKey.size > 0;
+    $("log-key-label").style.display = onKey.size ? "" : "none";
+    $("log-key-label").lastChild.textContent = `only ${key}`;
+    filter();
+  }
+
   function filter() {
     kept = matching($("log-filter").value).filter((i) => boxes[data.source[i]].checked && (!$("log-warnings").checked || data.kind[i] === WARNS));
+    if ($("log-key").checked) kept = kept.filter((i) => onKey.has(i));
     $("log-count").textContent = `${kept.length === count ? "" : `${kept.length.toLocaleString("en")} of `}${count.toLocaleString("en")} lines`;
     follow();
     onChange();
@@ -39,14 +51,14 @@ function LogPanel(data, axis, tones) {
   }
 
   function stamp(i) {
-    const bounds = data.bounds[i], text = (time) => (time / 1e6).toFixed(3);
+    const bounds = data.bounds[i], text = (time) => (time / 1e6).toFixed(data.decimals[i]);
     if (!data.stamped[i]) return "–";
     return !bounds ? text(data.time[i]) : bounds.includes(null) ? `≈${text(data.time[i])}` : `≥${text(bounds[0])}\n≤${text(bounds[1])}`;
   }
 
   function when(i) {
     const [from, to] = data.bounds[i] ?? [], known = (time) => time !== null;
-    if (from === undefined) return `Logged at ${seconds(data.time[i], 3)}`;
+    if (from === undefined) return `Logged at ${seconds(data.time[i], data.decimals[i])}`;
     const range = known(from) && known(to) ? `between ${seconds(from, 3)} and ${seconds(to, 3)}`
       : known(from) ? `after ${seconds(from, 3)}` : known(to) ? `before ${seconds(to, 3)}` : "at an unknown time on the run's clock";
     return `${data.stamped[i] ? "Logged" : "No usable timestamp; logged"} ${range}`;
@@ -126,13 +138,13 @@ function LogPanel(data, axis, tones) {
     },
     about(time, _, near) {
       const i = kept[positionAt(time - near)];
-      return order[i] <= time + near ? { lines: [`${data.sources[data.source[i]].name} at ${seconds(data.time[i], 3)}`, message(i).slice(0, 200)], line: i } : null;
+      return order[i] <= time + near ? { lines: [`${data.sources[data.source[i]].name} at ${stamp(i).replace("\n", " ")} s`, message(i).slice(0, 200)], line: i } : null;
     },
   };
 
   function showAll(query) {
     $("log-filter").value = query;
-    $("log-warnings").checked = false;
+    $("log-warnings").checked = $("log-key").checked = false;
     boxes.forEach((box) => { box.checked = true; });
     filter();
   }
@@ -144,17 +156,19 @@ function LogPanel(data, axis, tones) {
   $("timeline").append(cursor);
   $("log-filter").addEventListener("input", filter);
   $("log-warnings").addEventListener("change", filter);
+  $("log-key").addEventListener("change", filter);
+  $("log-filter").addEventListener("beforeinput", () => { $("log-key").checked = false; });
   list.addEventListener("scroll", scrolled);
   list.addEventListener("click", toggle);
   list.addEventListener("pointerover", point);
   list.addEventListener("pointerleave", () => { cursor.hidden = true; });
   axis.onChange(Raftstorm.oncePerFrame(follow));
-  filter();
+  selectKey(null);
 
   return {
     track, matching, onChange(listener) { onChange = listener; },
-    // `chosen` is null, or a time range with `marks`, which are texts at times.
-    select(chosen) { selection = chosen; pinned = -1; follow(); },
+    // `chosen` is null, or a time range with `marks`, which are texts at times, and perhaps a `key`.
+    select(chosen) { selection = chosen; pinned = -1; selectKey(chosen?.key); },
     selectLine(i) { if (!kept.includes(i)) showAll(""); selection = { from: order[i], to: order[i], marks: [] }; pinned = i; follow(); },
     // Finds a line by a reference such as "n1:52". Returns -1 if there is none.
     find: (reference) => data.number.findIndex((number, i) => `${data.sources[data.source[i]].name}:${number}` === reference),

@@ -155,6 +155,8 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "symbols": formatting.SYMBOLS,
         "replay": data.replay_command,
         "bug_report": data.bug_report,
+        "stacks": data.stacks,
+        "kept_data": data.kept_data,
         "facts": _facts(data),
         "missing": data.missing,
         "modes": modes(verdict),

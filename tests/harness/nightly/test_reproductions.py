@@ -155,7 +155,7 @@ def test_skipped_cell_is_in_every_output(runners, capsys) -> None:
     assert json.loads((LATEST / "night.json").read_bytes())["skipped"] == {"old": reason}
     assert junit_case("old", "runs").find("skipped").get("message") == reason
     assert "printed: &lt;b&gt;v3.5.16" in (LATEST / "index.html").read_text()
-    assert r"printed: \<b\>v3.5.16" in (LATEST / "summary.md").read_text()
+    assert "printed: `<b>v3.5.16" in (LATEST / "summary.md").read_text()
 
 
 @pytest.mark.processes

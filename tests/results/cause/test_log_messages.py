@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from dataclasses import replace
 
+import msgspec
 import pytest
 
-from raftstorm.checkers.events import Event
+from raftstorm.checkers.events import Event, EventType
 from raftstorm.results.analysis.cause.analysis import causes
-from raftstorm.results.analysis.cause.log_messages import ROLE_CHANGE, last_line, log_message, logs_of
+from raftstorm.results.analysis.cause.log_messages import lines_naming, log_message, logs_of
 from raftstorm.results.analysis.cause.verdict_json import with_causes
-from raftstorm.results.storage.stored_verdict import StoredAnomaly
+from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
+from raftstorm.results.views.headline import headlines
 from tests.results.cause.story import done, fault, story
 
 BASE_NS = 1_700_000_000 * 10**9
@@ -60,7 +62,7 @@ def test_a_skewed_node_is_quoted_at_the_true_time() -> None:
     assert "logged" not in why("2023-11-14 22:13:21,900 ERROR: r1 is slow", jump)
 
 
-def test_sidecars_and_other_tiers_are_quoted_on_roles() -> None:
+def test_sidecars_and_other_tiers_may_be_quoted_but_no_peers() -> None:
     evidence = story([done(1900, 2000, "read", 5, index=3)])
     topology = [{"name": name, "role": "store" if name == "n5" else "database"} for name in evidence.nodes]
     messages = {"n1": "restarting", "n2": "became leader", "n5": "became leader", "watcher": "+switch-master main"}
@@ -69,8 +71,7 @@ def test_sidecars_and_other_tiers_are_quoted_on_roles() -> None:
     run = {**evidence.run, "wall_base_ns": BASE_NS, "topology": topology}
 
     found = replace(evidence, run=run, logs=logs)
-    quoted = {log for log in logs_of("n1", found) if last_line([log], ROLE_CHANGE, 0, 3 * 10**9, found)}
-    assert quoted == {"n5", "n1/agent", "watcher"}
+    assert {*logs_of("n1", found)} == {"n1", "n5", "n1/agent", "watcher", "dashboard"}
 
 
 def test_an_election_takes_its_time_from_the_log_where_polls_lag() -> None:
@@ -106,3 +107,44 @@ def test_an_undecided_key_gets_the_error_that_names_it() -> None:
 @pytest.mark.parametrize("level", ["ERROR", "INFO"])
 def test_a_message_has_no_name_of_a_process(level: str) -> None:
     assert log_message(f"[2026-12-31 02:33:10,486: {level}/MainProcess] job failed") == "job failed"
+
+
+def explained(*lines: str) -> dict:
+    evidence = story([done(1000, 1100, "write", 5, index=2), done(2900, 3000, "read", 4, index=3)])
+    log = "\n".join(f"2023/11/14 22:13:{line}" for line in lines)
+    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": log})
+    anomaly = {"kind": "odd", "operations": [op.invoked for op in evidence.operations]}
+    return with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)
+
+
+def test_lines_are_chosen_by_key_and_value_and_by_rarity_but_not_by_their_words() -> None:
+    routine = [f"22 [raft] truncating at {n}, r1 = 7" for n in range(60)]
+    verdict = decode_verdict(explained("19 hello", "21 [store] set r1 = 5", *routine, "22 hello", "22 gardening"))
+    assert [line.log_line for line in verdict.cause.excerpt] == [2, 64]
+    assert [event.as_event() for event in verdict.cause.events if event.log_line] == [
+        "1.00-2.00 s n1 logged: [store] set r1 = 5",
+        "2.00-3.00 s n1 logged: gardening",
+    ]
+
+
+@pytest.mark.parametrize(("outcome", "title"), [(EventType.OK, "Lost write"), (EventType.INFO, "Dirty read")])
+def test_only_an_acknowledged_write_is_called_lost(outcome, title) -> None:
+    invoke, completion = done(1000, 1100, "write", 5, index=2)
+    write = [invoke, msgspec.structs.replace(completion, type=outcome)]
+    evidence = story(
+        [write, done(1900, 2000, "read", 5, index=2, process=7), done(2900, 3000, "read", None, index=3, process=7)]
+    )
+    anomaly = {"kind": "lost-write", "operations": [op.invoked for op in evidence.operations[1:]]}
+    verdict = with_causes({"verdict": "invalid", "anomalies": [anomaly]}, evidence)
+    assert headlines(verdict)[0].title == title
+    assert verdict["failures"][0]["title"] == title.lower()
+
+
+@pytest.mark.parametrize(
+    "form", ["r1 = {value} at {index}", "r1: index {index}, value {value}", "{index}: put {value} in r1"]
+)
+def test_the_value_is_told_from_an_index_wherever_a_line_has_it(form: str) -> None:
+    evidence = story([done(100 * n, 100 * n + 50, "write", n, index=n) for n in range(1, 6)])
+    log = "\n".join(form.format(value=n, index=n + 2) for n in range(1, 6))
+    found = lines_naming([evidence.operations[3]], "n1", replace(evidence, logs={"n1": log}))
+    assert [line.number for line in found] == [4]

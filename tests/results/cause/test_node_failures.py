@@ -11,7 +11,7 @@ from raftstorm.checkers.servers.server_exits import ServerExit, check_exits
 from raftstorm.checkers.servers.stack_traces import last_crash
 from raftstorm.harness.run.checking.verdict_json import verdict_object
 from raftstorm.results.analysis.cause.damaged_files import names_file, shared_words
-from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DATA, ROLE_CHANGE, affirms
+from raftstorm.results.analysis.cause.log_messages import _ELECTED, REPLACED_DATA, affirms
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, failure_title
 from raftstorm.results.views.headline import headlines
@@ -184,9 +184,6 @@ def test_an_error_refers_to_a_file_only_by_whole_words(path, error, tie):
         (REPLACED_DATA, "Created 128 new rollback segment(s)", False),
         (_ELECTED, "becoming leader", True),
         (_ELECTED, "not becoming leader", False),
-        (ROLE_CHANGE, "failed to contact quorum of nodes, stepping down", True),
-        (ROLE_CHANGE, "refusing to step down", False),
-        (ROLE_CHANGE, "can't promote: lagging", False),
     ],
 )
 def test_a_denial_is_no_event(topic, message, expected):

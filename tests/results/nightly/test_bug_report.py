@@ -1,5 +1,6 @@
 """The Markdown that a maintainer gets."""
 
+import random
 import re
 import shutil
 
@@ -11,7 +12,7 @@ from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.failure_signature import failure_groups
-from raftstorm.results.nightly.bug_report import stored_bug_report, write_bug_report
+from raftstorm.results.nightly.bug_report import escape, stored_bug_report, write_bug_report
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, Revision
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import NightlyResult
@@ -81,6 +82,40 @@ def test_log_text_stays_text(report):
     html = MarkdownIt().render(text)
     assert "```\n&lt;img src=x&gt;" in html
     assert not re.search("<img|<a |<strong", html + copy_box("Report", text))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_whatever_github_would_link_or_format_is_in_a_code_span(seed):
+    pieces = ["@user", "#1", "www.a.invalid", "GH-1", "`", "``", "*", "_", "<b>", "[a](b)", "\\", " ", " ", "word"]
+    text = "text " + "".join(random.Random(seed).choices(pieces, k=12))
+    tokens = MarkdownIt().parseInline(escape(text))[0].children
+    assert "".join(token.content for token in tokens).split() == text.split()
+    assert not any(re.search(r"[@#]|www|\bGH-", token.content) for token in tokens if token.type != "code_inline")
+
+
+@pytest.mark.parametrize(
+    ("text", "masked"),
+    [
+        ("DB_PASSWORD='a b' server --requirepass abc -v", "DB_PASSWORD='*' server --requirepass * -v"),
+        ("rootpw abc\nsync rid=1 credentials=abc", "rootpw *\nsync rid=1 credentials=*"),
+        ('{"url":"db://me:abc@host","token":"abc"}', '{"url":"db://me:*@host","token":"*"}'),
+        ('param = ["password=abc", "use_auth=true"]', 'param = ["password=*", "use_auth=true"]'),
+        ("password: ${PASSWORD}\ntimeout 5", "password: ${PASSWORD}\ntimeout 5"),
+    ],
+)
+def test_settings_are_masked_by_their_names(text, masked):
+    assert re.sub(r"\[masked \w+]", "*", masking.mask_settings(text)) == masked
+
+
+def test_a_password_of_the_servers_is_masked_in_the_clients_code():
+    found = {}
+    masking.mask_settings("rootpw abc", found)
+    assert masking.mask_settings('bind("abc", token=abc)', found, is_code=True) == 'bind("[masked rootpw]", token=abc)'
+
+
+def test_the_steps_of_a_crash_end_with_it(report):
+    text = report("node-failed", node="n1", time=7000 * MS, site="x", error="x")
+    assert "4. At 7.0 s, n1 fails.\n\n" in text
 
 
 def test_secrets_stay_masked(report, monkeypatch):

@@ -10,6 +10,7 @@ from xml.etree import ElementTree
 
 import msgspec
 import pytest
+from markdown_it import MarkdownIt
 
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.nightly import artifacts
@@ -60,7 +61,7 @@ def test_assertions_that_held_in_no_run(nights: tuple[Path, Path]) -> None:
     change(folder, 1, assertions={'sometimes "once"': True, 'sometimes "<never>"': False})
     change(folder, 2, assertions={'sometimes "once"': False})
     assert 'Coverage: 1 of 2 assertions never held: sometimes "<never>".' in write_outputs(folder, [], [])
-    assert 'never held: sometimes "\\<never\\>".' in (folder / "summary.md").read_text()
+    assert 'never held: sometimes `"<never>".`' in (folder / "summary.md").read_text()
     assert "&lt;never&gt;" in (folder / "index.html").read_text()
     assert list(json.loads((folder / "night.json").read_text())["assertions"].values()) == [True, False]
 
@@ -80,7 +81,7 @@ def test_summaries(nights: tuple[Path, Path]) -> None:
     markdown = (second / "summary.md").read_text()
     assert "| NEW | stale read, 3 cells | 10 of 119 | 0000001..0000002 |" in markdown
     assert f"```sh\nraftstorm replay {artifact}\n```" in markdown
-    assert f"- **Artifact:** {artifact}" in markdown.replace("\\", "")
+    assert f"- **Artifact:** {artifact}" in markdown.replace("`", "")
     for name in ("junit.xml", "index.html"):  # every output uses the same denominator
         assert set(re.findall(r"(\d+ of \d+) conclusive", (second / name).read_text())) == {"10 of 119", "16 of 119"}
 
@@ -231,7 +232,7 @@ def test_untrusted_text_is_escaped(tmp_path: Path) -> None:
     assert "<script" not in page
     assert "<b>/" not in page
     assert "http" not in page.replace("http-equiv", "")
-    assert not re.search(r"(?<!\\)[<`]", (folder / "summary.md").read_text().partition("````sh\n")[0])
+    assert not re.search("<script|<b>", MarkdownIt().enable("table").render((folder / "summary.md").read_text()))
     assert ElementTree.parse(folder / "junit.xml")
     assert not (folder / "failures").exists()
 

@@ -181,3 +181,12 @@ def test_a_fault_is_selected_on_the_timeline_and_not_named_like_a_key(shared_pag
     shared_page.get_by_role("button", name="Show evidence").click()
     assert shared_page.locator("#fault-0 .evidence").first.is_visible()
     assert not re.search(r"\bf\d", shared_page.text_content("main"))
+
+
+def test_the_panel_opens_with_the_lines_that_name_the_anomalys_key(tmp_path, page):
+    folder = make(tmp_path / "stale", operations=300, seconds=20, stale=True)
+    (folder / "nodes/n1/node.log").write_text("".join(f"{stamped(3.2, f'put {key}')}\n" for key in ("r0", "r01")))
+    page.goto(render(folder).as_uri())
+    assert page.locator("#log-lines [data-line] span").all_inner_texts() == ["put r0"]
+    page.get_by_label("only r0").uncheck()
+    assert "put r01" in page.inner_text("#log-lines")

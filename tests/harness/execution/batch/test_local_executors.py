@@ -10,10 +10,12 @@ import time
 
 import pytest
 
+from raftstorm.harness.execution.batch import local_executors
 from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, WorkerDied
 from raftstorm.harness.execution.batch.runner import BatchRunner
 from raftstorm.harness.exploring.trial import Trial
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.interrupts import interruptible
 from tests.paths import ROOT
 
 pytestmark = pytest.mark.processes
@@ -38,6 +40,21 @@ def test_crashed_worker_loses_only_its_own_task() -> None:
         results = {trial.number: result for trial, result in runner.run(Trial(Experiment(), n) for n in range(4))}
     assert isinstance(results.pop(1), WorkerDied)
     assert [isinstance(pid, int) and pid != os.getpid() for pid in results.values()] == [True] * 3
+
+
+def interrupt_twice_and_hang(trial: Trial) -> None:
+    for number in (signal.SIGINT, signal.SIGTERM):
+        os.kill(trial.number, number)
+    time.sleep(60)
+
+
+def test_the_second_interrupt_ends_a_worker_that_hangs(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(local_executors, "ABORT_GRACE_S", 0.1)
+    with ProcessExecutor(1) as executor, interruptible(print):
+        future = executor.submit(interrupt_twice_and_hang, Trial(Experiment(), os.getpid()))
+        with pytest.raises(KeyboardInterrupt):
+            [time.sleep(0.05) for _ in range(1200)]
+    assert isinstance(future.exception(), WorkerDied)
 
 
 def test_pool_size_follows_cpu_affinity(monkeypatch: pytest.MonkeyPatch) -> None:
