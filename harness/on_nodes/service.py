@@ -87,14 +87,17 @@ class BorrowedService:
         process = self._running()
         return None if process is None or predates_run(process, self.state) else process.pid
 
-    def borrow(self, definition: str) -> str:
-        """Returns the real path of the data directory."""
+    def require_stopped(self, definition: str) -> None:
         self.record = json.loads(definition)
         if process := self._running():
             stop = self.record["stop_command"]
             raise OSError(f"it is already running, as process {process.pid}. If nobody needs it, run `{stop}` there.")
         if process := self._named_process():  # an init script might signal it
             raise OSError(f"{self.record['pid_file']} is older than the process {process.pid} in it: remove the file.")
+
+    def borrow(self, definition: str) -> str:
+        """Returns the real path of the data directory."""
+        self.require_stopped(definition)
         data = Path(self.record["data_directory"]).resolve()
         if data.exists() and (content := _content(data)):
             raise OSError(

@@ -256,8 +256,9 @@ class HostsCluster(Cluster):
         state.watch = HostWatch(state.label, state.control)
         await _install(state, node)
         if self._service is not None:
-            node = await _borrow_service(node, self._service)
-        await _check_ports_are_free(state, node)
+            node = await _borrow_service(state, node, self._service)
+        else:
+            await _check_ports_are_free(state, node)
         if self._faulty_disks:
             state.control.tags = {**state.control.tags, **faulty_disk.environment(node.layout, state.search_path)}
             state.watch.disk_pid = await faulty_disk.start_disk(node.name, state.control, node.layout)
@@ -378,15 +379,16 @@ async def _check_ports_are_free(state: _HostState, node: Node) -> None:
         )
 
 
-async def _borrow_service(node: Node, service: Service) -> Node:
+async def _borrow_service(state: _HostState, node: Node, service: Service) -> Node:
     """Returns the node with the service's data directory. From now on, its new log lines are copied to node.log."""
-    state = node.layout.state
-    await node.control.write_file(f"{state}/service.py", script(service_program, server_processes).encode())
-    await node.control.write_file(f"{state}/service-pid", service_command(node, "pid").encode())
-    borrow = service_command(node, "borrow", msgspec.json.encode(service).decode())
-    data = (await run_checked(node, "use the service", borrow)).rstrip("\n")
-    log = shlex.quote(service.log_file)
-    follow = shlex.quote(service.log_command or f"exec tail -F -s 0.1 -n 0 {log} 2> /dev/null")
+    directory, definition = node.layout.state, msgspec.json.encode(service).decode()
+    await node.control.write_file(f"{directory}/service.py", script(service_program, server_processes).encode())
+    await node.control.write_file(f"{directory}/service-pid", service_command(node, "pid").encode())
+    await run_checked(node, "use the service", service_command(node, "require_stopped", definition))
+    await _check_ports_are_free(state, node)  # with a wrong pid file, only this reveals that the service is in use
+    data = (await run_checked(node, "use the service", service_command(node, "borrow", definition))).rstrip("\n")
+    tail = f"exec tail -F -s 0.1 -n 0 {shlex.quote(service.log_file)} 2> /dev/null"
+    follow = shlex.quote(tail if service.log_file else service.log_command)
     await run_checked(node, "follow the log", f"setsid sh -c {follow} >> {log_path(node)} 2>&1 &")
     return replace(node, layout=replace(node.layout, data=data))
 

@@ -39,8 +39,9 @@ class ServiceSystem(ClientSystem):
 
     def check(self, options: Mapping[str, Any]) -> None:
         super().check(options)
-        required = "start_command", "stop_command", "pid_file or pid_command", "data_directory"
-        for names in (*required, "log_file or log_command"):
+        if self.log_file and self.log_command:
+            raise BadInput(f"{type(self).__name__} must not set both log_file and log_command.")
+        for names in ("start_command", "stop_command", "pid_file or pid_command", "data_directory"):
             values = [value for name in names.split(" or ") if (value := getattr(self, name))]
             if len(values) != 1 or not isinstance(values[0], str):
                 raise BadInput(f"{type(self).__name__} must set {names} to one string.")
