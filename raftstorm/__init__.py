@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
     from importlib.machinery import ModuleSpec
 
     from raftstorm.checkers.library import AnyModel
@@ -27,6 +27,8 @@ if TYPE_CHECKING:
     from raftstorm.results.storage.store import RunFolder
 
 __all__ = ["check", "read_run", "run"]
+_observers: list[Callable[[RunFolder], object]] = []
+"""They get each result of `run`. The pytest plug-in adds one during a test."""
 
 
 def check(history: str | PathLike[str] | bytes, model: AnyModel | Path | None = None, **options: Any) -> Result:
@@ -58,6 +60,7 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     from rich.console import Console
 
     from raftstorm.checkers.verdict import Verdict, merge
+    from raftstorm.harness.backends.search_cache import shared_between_runs
     from raftstorm.harness.errors import CannotRun
     from raftstorm.harness.execution import dispatch
     from raftstorm.harness.run.config.loading import load_file, normalize, override
@@ -68,18 +71,22 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
         options = override(load_file(str(experiment)), normalize(options))
     plan, _ = dispatch.prepare_plan(options)
     first_run_by_verdict: dict[Verdict, RunFolder] = {}
+    cache: dict[str, Any] = {}
     for number in range(plan.experiment.runs):
         seeded, folder = dispatch.create_run(plan, number)
         progress = Progress()
-        verdict, interrupted = dispatch.execute(
-            seeded, folder, progress, PlainDisplay(progress, Console(quiet=True)), keep_data=True
-        )
+        with shared_between_runs(cache):
+            verdict, interrupted = dispatch.execute(
+                seeded, folder, progress, PlainDisplay(progress, Console(quiet=True)), keep_data=True
+            )
         if verdict.get("not_kept"):
             raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
         first_run_by_verdict.setdefault(Verdict(verdict["verdict"]), folder)
         if interrupted:
             break
     worst = merge(first_run_by_verdict.keys())
+    for observe in _observers:
+        observe(first_run_by_verdict[worst])
     return first_run_by_verdict[worst]
 
 

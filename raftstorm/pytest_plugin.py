@@ -12,11 +12,16 @@ import time
 from collections.abc import Generator, Iterator
 from contextlib import nullcontext
 from functools import partial
-from typing import Any, Final
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, Final
 
 import pytest
 
+import raftstorm
 from raftstorm.testing import Cluster, SessionOver
+
+if TYPE_CHECKING:
+    from raftstorm.results.storage.store import RunFolder
 
 SUMMARY_COLUMNS: Final = 80
 
@@ -50,6 +55,7 @@ def _run_name(item: pytest.Item) -> str:
 
 _SESSION: Final = pytest.StashKey[tuple[Cluster, set[str]]]()
 """Stores a test's cluster and the verdicts that let it pass."""
+_HAS_SUMMARY: Final = pytest.StashKey[bool]()
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -97,45 +103,60 @@ def _report_progress(config: pytest.Config, line: str) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
     """Checks during the call phase, so that an anomaly is a test failure rather than a teardown error."""
+    runs: list[RunFolder] = []
+    raftstorm._observers.append(runs.append)
     try:
         result = yield
     except (Exception, pytest.fail.Exception) as error:
         if _SESSION in item.stash:
             _apply_verdict(item, decides=isinstance(error, SessionOver))
+        if runs and (verdict := runs[-1].verdict()) and verdict["verdict"] != "valid":
+            error.add_note(f"\n{_summarize(verdict, runs[-1].path)}")
+            item.stash[_HAS_SUMMARY] = True
         raise
+    finally:
+        raftstorm._observers.pop()
     if _SESSION in item.stash:
         _apply_verdict(item, decides=True)
     return result
 
 
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(item: pytest.Item) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Leaves out the log of a failed `raftstorm.run`. Faults fill it with tracebacks, and its directory has them."""
+    report = yield
+    if _HAS_SUMMARY in item.stash:
+        report.sections = [section for section in report.sections if section[0] != "Captured log call"]
+    return report
+
+
 def _apply_verdict(item: pytest.Item, *, decides: bool) -> None:
     """Fails the test on a bad verdict if `decides` is set; otherwise adds the verdict to its report."""
     cluster, passing = item.stash[_SESSION]
-    summary = _summarize(cluster)
+    summary = _summarize({"run": str(cluster.folder), **cluster.stop()}, cluster.folder)
+    if cluster.is_virtual:
+        summary += f"\nTo repeat this test: seed={cluster.stop().get('seed')}"
     if decides and cluster.stop()["verdict"] not in passing:
         raise pytest.fail.Exception(summary, pytrace=False) from None
     item.add_report_section("call", "raftstorm", summary)
 
 
-def _summarize(cluster: Cluster) -> str:
+def _summarize(verdict: dict[str, Any], folder: Path) -> str:
     """Returns the summary that `raftstorm run` prints, after a first line for pytest's one-line report."""
     from raftstorm.results.storage.sanitize import for_terminal
     from raftstorm.results.views.headline import headlines
     from raftstorm.results.views.summary import summary
 
-    verdict = {"run": str(cluster.folder), **cluster.stop()}
     reasons = [failure.title for failure in headlines(verdict)] or [
         f"{result['checker']} is inconclusive"
         for result in verdict.get("checkers", ())
         if result["verdict"] == "unknown"
     ]
-    report = cluster.folder / "report.html"
+    report = folder / "report.html"
     lines = [
         ", ".join([f"raftstorm: {verdict['verdict'].upper()}", *reasons[:1]]),
         summary(verdict, report if report.exists() else None, width=SUMMARY_COLUMNS),
     ]
     if not report.exists():
-        lines.append(f"Run: {cluster.folder}")
-    if cluster.is_virtual:
-        lines.append(f"To repeat this test: seed={verdict.get('seed')}")
+        lines.append(f"Run: {folder}")
     return for_terminal("\n".join(lines))

@@ -62,6 +62,7 @@ def prepare(name: str, case: dict, folder: Path) -> None:
 
 def search(folder: Path, options: list[str]) -> tuple[dict, float]:
     command = [sys.executable, "-m", "raftstorm", "explore", "raftstorm.toml", "--json", *options]
+    command += ["--results", f"results/explore-{time.time_ns()}"]  # without the reproducers of earlier searches
     began = time.monotonic()
     with (folder / "search.log").open("w") as log:
         output = subprocess.run(command, cwd=folder, stdout=subprocess.PIPE, stderr=log, check=False).stdout

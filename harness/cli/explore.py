@@ -27,6 +27,7 @@ from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, l
 from raftstorm.harness.execution.batch.machine_load import CLUSTERS_PER_CPU
 from raftstorm.harness.execution.dispatch import MAX_SEED
 from raftstorm.harness.exploring.explorer import Explorer
+from raftstorm.harness.exploring.real_search.retrial import last_search
 from raftstorm.harness.exploring.real_search.space import read_space
 from raftstorm.harness.exploring.search_page import write_search_page
 from raftstorm.harness.exploring.search_store import ROOT, SearchSettings, SearchStore, create_search, open_search
@@ -218,7 +219,10 @@ def _real_session(given: Mapping[str, Any], search: _SearchOptions, resumed_stor
     jobs = executor.machines if backend.has_fixed_addresses else search.jobs
     store = resumed_store or _create_store(space.options, search, real=True)
     explorer = Explorer(space.plan.experiment, store, keep_going=search.keep_going)
-    return RealSession(space.plan.experiment, store, explorer, space, executor, jobs, is_remote=dask is not None)
+    last = None if resumed_store else last_search(store)
+    return RealSession(
+        space.plan.experiment, store, explorer, space, executor, jobs, is_remote=dask is not None, last_search=last
+    )
 
 
 def _simulated_session(given: Mapping[str, Any], search: _SearchOptions, resumed_store: SearchStore | None) -> Session:

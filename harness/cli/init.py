@@ -14,6 +14,7 @@ import msgspec
 
 from raftstorm.harness.backends.compose import Project, read_project
 from raftstorm.harness.backends.compose.cli import ALL_PROFILES, discover_overrides, resolve
+from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.backends.compose.ports import find_ports
 from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
@@ -29,7 +30,7 @@ from raftstorm.results.storage.untrusted_values import plain
 CLIENT: Final = '''\
 """The client that raftstorm uses to test this system. See `raftstorm docs test-your-system`."""
 
-from raftstorm.client import Client  # also: check, fault, operation, parameter
+from raftstorm.client import Client  # also: Status, check, fault, operation, parameter
 
 
 class MySystem(Client):
@@ -72,6 +73,7 @@ class MySystem(Client):
     #
     # def status(self):
     #     """Return this node's role, "leader" or "follower", so that faults can target the leader."""
+    #     # Status(role=..., term=..., commit=..., applied=...) also lets a run notice a follower that never catches up.
     #
     # @fault(effects=[], target="leader")
     # def step_down(self):
@@ -247,6 +249,8 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
         else:
             _create(name, text)
             echo(f"Wrote {name}.")
+    for advice in dockerignore_advice(project):
+        echo(advice)
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
@@ -11,11 +12,13 @@ import msgspec
 
 from raftstorm.harness.cli.options import debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.cli.run import execute_runs
+from raftstorm.harness.cli.run import command_again, execute_runs
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
-from raftstorm.harness.execution.replay.comparison import compare_replays
+from raftstorm.harness.execution.replay.comparison import compare_replays, with_answers
+from raftstorm.harness.execution.replay.confirmation import answer, attempt_of, baselines_of, remember
 from raftstorm.harness.execution.replay.locate import locate_run
 from raftstorm.harness.execution.replay.planning import plan_replay
+from raftstorm.harness.execution.replay.recorded_build import measure_recorded_build
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.results.storage.store import DEFAULT_ROOT
 
@@ -37,7 +40,8 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
     """Run a recorded test again, and report whether the same failure came back.
 
     RUN is a run name, a run directory, or a CI artifact (directory, zip or tar). A simulated run is reproduced exactly.
-    On real nodes the recorded faults are injected again. Options of `raftstorm run` override the recording:
+    On real nodes the recorded faults are injected again. After a change, it says that the failure still occurs, that it
+    is gone, or why nothing was shown. Options of `raftstorm run` override the recording:
 
     \b
     raftstorm replay RUN --node-source ../fixed   verify a fix
@@ -52,11 +56,23 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
         source = locate_run(reference, Path(overrides.get("results", DEFAULT_ROOT)), Path(scratch))
         recorded_run, recorded_verdict = source.folder.run(), source.folder.verdict() or {}
         plan, notice = plan_replay(source.folder, overrides, Path(scratch))
-    echo(f"replaying {source.path}\n{notice}".strip(), err=True)
-    verdicts, combined, exit_code = execute_runs(plan, as_json, verbose)
-    scheduled_faults = len(plan.script.faults) if plan.script else 0
-    comparison = compare_replays(str(source.path), recorded_run, recorded_verdict, verdicts, scheduled_faults)
-    echo("\n".join(["", *comparison.lines()]), err=as_json)
+        baselines = [] if plan.backend.simulated else baselines_of(recorded_run, recorded_verdict)
+        echo(f"replaying {source.path}\n{notice}".strip(), err=True)
+        verdicts, combined, exit_code = execute_runs(plan, as_json, verbose)
+        scheduled_faults = len(plan.script.faults) if plan.script else 0
+        comparison = compare_replays(str(source.path), recorded_run, recorded_verdict, verdicts, scheduled_faults)
+        if baselines:
+            attempts, results = list(map(attempt_of, verdicts)), Path(plan.experiment.results)
+            earlier = remember(attempts, baselines, results)
+            is_complete = len(verdicts) == plan.experiment.runs and not verdicts[-1].get("interrupted")
+            unmeasured = [each for each in baselines if answer(each, attempts, earlier).lacks_rate]
+            if unmeasured and is_complete:
+                now, say = attempts[-1].fingerprint, partial(echo, err=True)
+                measured = measure_recorded_build(source.folder, unmeasured, now, overrides, Path(scratch), say)
+                remember(measured, baselines, results)
+                earlier += measured
+            comparison = with_answers(comparison, baselines, verdicts, attempts, earlier)
+    echo("\n".join(["", *comparison.lines(command_again("replay", source.path, overrides))]), err=as_json)
     if as_json:
         echo_json(combined | {"replay": msgspec.to_builtins(comparison)})
     raise click.exceptions.Exit(exit_code)

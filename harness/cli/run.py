@@ -2,21 +2,27 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+import shlex
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import click
+import msgspec
 from tabulate import tabulate
 
 from raftstorm.checkers.verdict import Verdict, merge
+from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.sequential_runs import run_series
-from raftstorm.harness.run.config.loading import load_file, override
+from raftstorm.harness.execution.replay.comparison import compare_replays, with_answers
+from raftstorm.harness.execution.replay.confirmation import attempt_of, remember, stored_baseline
+from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
+from raftstorm.harness.run.config.loading import normalize, override, read_experiment
 from raftstorm.harness.run.config.plan import Plan
 
 USUAL_OPTIONS: Final = (
@@ -42,21 +48,39 @@ def run(experiment: str | None, verbose: bool, as_json: bool, **flags: Any) -> N
     Every option has a default. A TOML file may set options under the same names; flags override it. A DURATION is
     a number of seconds, or has units: 500ms, 10s, 2m.
     """
-    options = override(load_file(experiment) if experiment else {}, given_options(flags))
-    plan, notice = dispatch.prepare_plan(options)
+    options, file = read_experiment(experiment) if experiment else ({}, None)
+    baseline = stored_baseline(file.content, str(experiment)) if file else None
+    plan, notice = dispatch.prepare_plan(override(options, given_options(flags)))
     if notice:
         echo(notice, err=True)
-    _, combined, exit_code = execute_runs(plan, as_json, verbose)
+    verdicts, combined, exit_code = execute_runs(plan, as_json, verbose)
+    if experiment and baseline:
+        attempts = list(map(attempt_of, verdicts))
+        earlier = remember(attempts, [baseline], Path(plan.experiment.results))
+        comparison = with_answers(
+            compare_replays(experiment, {}, {}, verdicts), [baseline], verdicts, attempts, earlier
+        )
+        echo("\n".join(["", *comparison.lines(command_again("run", experiment, given_options(flags)))]), err=as_json)
+        combined = combined | {"replay": msgspec.to_builtins(comparison)}
     if as_json:
         echo_json(combined)
     raise click.exceptions.Exit(exit_code)
+
+
+def command_again(verb: str, source: Path | str, given: Mapping[str, Any]) -> str:
+    """Returns the user's command without --runs, and without the name that is now taken."""
+    flags = (
+        option_flags(OPTIONS[key], value) for key, value in normalize(given).items() if key not in ("runs", "name")
+    )
+    return shlex.join(["raftstorm", verb, str(source), *(word for words in flags for word in words)])
 
 
 def execute_runs(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], dict[str, Any], int]:
     """Executes and prints the plan's runs. Returns their verdicts, the combined JSON object and the exit code."""
     if plan.script and plan.script.warning:
         echo(f"warning: {plan.script.warning}", err=True)
-    verdicts, aborted = _execute_series(plan, as_json, verbose)
+    with shared_between_runs({}):
+        verdicts, aborted = _execute_series(plan, as_json, verbose)
     requested = plan.experiment.runs
     combined = _combine(verdicts, requested)
     if requested > 1:

@@ -9,6 +9,7 @@ from __future__ import annotations
 import shlex
 from abc import ABC, abstractmethod
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -19,18 +20,20 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.progress import BatchProgress, show_progress
 from raftstorm.harness.execution.batch.runner import Executor
-from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries, list_lines
+from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries, list_lines, not_seen_again
 from raftstorm.harness.exploring.expected_counts import ExpectedCount, count_expected
 from raftstorm.harness.exploring.explorer import Explorer
 from raftstorm.harness.exploring.real_search.reduction import Reducer
+from raftstorm.harness.exploring.real_search.retrial import Retrial
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.strategy import RealStrategy
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, warnings
 from raftstorm.harness.exploring.real_search.survey_results import survey_table
 from raftstorm.harness.exploring.real_search.trials import RealTrials, open_trials
+from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.strategy import with_choices
 from raftstorm.harness.exploring.trial import Outcome, Trial, store_simulation, trial_runner
@@ -41,6 +44,7 @@ from raftstorm.results.analysis.expected_patterns import no_fault_warning
 from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.survey_table import TITLE, SurveyTable
 
@@ -299,6 +303,7 @@ class RealSession(Session):
     executor: Executor
     jobs: int | None
     is_remote: bool
+    last_search: SearchStore | None = None
     tested: Mapping[str, Any] | None = field(default=None, init=False)
     """The version that the latest run recorded."""
 
@@ -306,6 +311,10 @@ class RealSession(Session):
         progress.line_every_s *= 3  # each run prints its own lines
         with open_trials(self.store, progress, self.executor, self.jobs, is_remote=self.is_remote) as trials:
             progress.status = lambda: [*trials.status(), self._run_counts()]
+            if self.last_search:
+                Retrial(self.space, self.store, trials, progress).run(self.last_search)
+                if not self.explorer.keep_going and any(self.store.journal.read()):  # it has its failure
+                    max_runs = 0
             create_strategy = self._strategy_factory(trials, progress)
             try:
                 for _, outcome in self.explorer.explore(trials, progress, max_runs, create_strategy):
@@ -333,6 +342,9 @@ class RealSession(Session):
     def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
         return list_lines(bugs, self.store, verbose=self.verbose)
 
+    def _not_seen_again(self) -> list[str]:
+        return not_seen_again(self.store, [*self.explorer.totals.failures, *self.explorer.totals.expected])
+
     def _survey(self) -> SurveyTable | None:
         totals = self.explorer.totals
         return survey_table(self.store, [*totals.failures, *(run for run in totals.real if not run.findings)])
@@ -342,6 +354,7 @@ class RealSession(Session):
         survey = self._survey()
         yield f"{verdict}; {survey.shortfall}" if survey and survey.pending else verdict
         yield from details
+        yield from (f"not seen again: {bug}" for bug in self._not_seen_again())
         if survey:
             yield f"{TITLE.lower()}:"
             yield from survey.lines()
@@ -388,16 +401,14 @@ class RealSession(Session):
         return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]
 
     def _to_shrink(self) -> Path | None:
-        """Returns a run of the worst bug that has no schedule.
-
-        The bug must be that run's first failure, because `shrink` preserves only the first."""
-        for bug in self._save_and_list_bugs():
-            if bug.schedule:
-                continue
-            runs = [each for each in self.explorer.totals.failures if each.seed in bug.seeds]
-            with_bug_first = [run for run in runs if run.groups[0].includes(bug.group.primary)]
-            if path := self._first_stored_run(with_bug_first):
-                return path
+        """Returns a run in which `shrink` would choose the clearest of the bugs that have no schedule."""
+        unreduced = [bug for bug in self._save_and_list_bugs() if not bug.schedule]
+        for bug in sorted(unreduced, key=lambda bug: bug.sightings[0].obscurity):
+            for run in self.explorer.totals.failures:
+                if run.seed in bug.seeds and (path := self._first_stored_run([run])):
+                    with suppress(BadInput, StoreError):
+                        if bug.sightings[0].recurs_as(main_failure(RunFolder(path))):
+                            return path
         return None
 
     def _run_command(self, outcome: Outcome) -> str | None:
@@ -407,4 +418,5 @@ class RealSession(Session):
         reached = msgspec.to_builtins(add_up(self.explorer.totals.real))
         avoided = sorted({label for run in self.explorer.totals.real if run.reach for label in run.reach.avoided})
         facts = {"tested": self.tested, "reached": reached, "avoided": avoided, "warnings": self._warnings()}
+        facts["not_seen_again"] = self._not_seen_again()
         return super().to_json() | facts | {"survey": msgspec.to_builtins(self._survey())}

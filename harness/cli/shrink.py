@@ -27,18 +27,20 @@ from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
-from raftstorm.harness.exploring.real_shrink.trials import Target, keep_as_test
+from raftstorm.harness.exploring.real_shrink.settings import settings_of
+from raftstorm.harness.exploring.real_shrink.trials import Target, copy_as_run, keep_as_test
 from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan
 from raftstorm.harness.exploring.trial import findings_in
-from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, run_command
 from raftstorm.harness.run.config.loading import read_schedule
 from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
+from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, create, find
@@ -225,17 +227,23 @@ def shrink_real(
         show_progress("reproducing", minutes * 60) as progress,
         open_trials(store=None, progress=progress, executor=ProcessExecutor(jobs), jobs=jobs) as trials,
     ):
-        progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure_title(failure)}")
+        progress.echo(f"shrinking {source.path} ({before}), keeping the failure: {failure.title}")
         progress.status = trials.status
-        target = Target([msgspec.structs.replace(failure, system="")])  # the failures of trials name no system
-        shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, target, progress)
-        if shrunk := shrinker.shrink():
+        shrinker = RealShrinker(trials, template, folder.path / TRIALS, recording, Target(failure), progress)
+        shrunk = shrinker.shrink()
+        others = _keep_other_failures(shrinker, folder)
+        if shrunk:
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
                 path.replace(folder.path / path.name)
-            keep_as_test(folder, shrunk.example, shrunk.rate, shrinker.caveat)
+            keep_as_test(folder, shrunk.example, shrinker.target, shrunk.rate, shrinker.caveat)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
+    for other, path in others.items():
+        echo(
+            f"Another failure, which was not shrunk: {other.title}\n  {replay_command(path, command='shrink')}",
+            err=as_json,
+        )
     if shrunk is None:
         if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
             has_logs = any((folder.path / TRIALS).glob("*/nodes/*"))
@@ -245,12 +253,31 @@ def shrink_real(
         folder.discard()
         _exit_not_reproduced(source, f"was not shrunk: {shrinker.attempts}", shrinker.caveat, as_json)
     shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
-    echo("\n".join(_real_summary(before, shrunk, shrinker, folder)), err=as_json)
+    echo("\n".join(_real_summary(before, shrunk, shrinker, folder, replay)), err=as_json)
     if as_json:
-        echo_json(_real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict))
+        kept = [{"id": other.failure.id, "failure": other.title, "run": str(path)} for other, path in others.items()]
+        echo_json(
+            _real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict) | {"other_failures": kept}
+        )
 
 
-def _real_summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder) -> Iterator[str]:
+def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[Sighting, Path]:
+    """Stores a trial of each failure other than the target beside `folder`, if possible one without the target."""
+    kept: dict[Sighting, Path] = {}
+    paths = (folder.path.with_name(f"{folder.name}-other-{number}") for number in count(1))
+    for trial in sorted(shrinker.trials, key=lambda trial: bool(trial.reproductions)):
+        for other in (occurrence.sighting for occurrence in trial.other_failures):
+            # Beside the target, an anomaly without a harm of its own is most likely one more of its symptoms.
+            is_distinct = not trial.reproductions or other.harm or other.failure.rule
+            if is_distinct and not any(each.recurs_as(other) for each in kept):
+                kept[other] = next(path for path in paths if not path.exists())
+                copy_as_run(trial, kept[other], kept_for=other)
+    return kept
+
+
+def _real_summary(
+    before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, folder: RunFolder, replay: Plan
+) -> Iterator[str]:
     yield str(before)
     yield f"  -> {shrunk.schedule}, in {plural(len(shrinker.trials), 'run')}"
     script = shrunk.schedule.script
@@ -262,16 +289,19 @@ def _real_summary(before: Schedule, shrunk: Shrunk, shrinker: RealShrinker, fold
             yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {plain(details, 300)}"
         if script.has_conditions:
             yield "     these times are postponed while the schedule waits for writes"
-    if kept := [setting.flags for setting in shrinker.recording.settings if setting not in shrunk.schedule.removed]:
-        yield f"     with {', '.join(kept)}"
-    if shrunk.schedule.removed:
-        yield f"     also fails without {', '.join(sorted(setting.flags for setting in shrunk.schedule.removed))}"
+    experiment = parse_options(folder.run())
+    kept = [setting.flags for setting in settings_of(experiment, replay.system, workload="")]
+    yield f"     with {' '.join(['--workload', ','.join(experiment.workload), *kept])}"
+    if removed := sorted(
+        each.flags for each in shrunk.schedule.removed if each.key not in dict(shrunk.schedule.varied)
+    ):
+        yield f"     also fails without {', '.join(removed)}"
     if shrunk.needs_strict_power:
         yield f"     {STRICT_ONLY}"
     if shrinker.caveat:
         yield f"  may not be minimal: {shrinker.caveat}"
-    failure = shrunk.example.reproductions[0].group
-    yield f"{failure.title}: {failure.text}"
+    failure = shrunk.example.reproductions[0]
+    yield f"{failure.sighting.title}: {failure.listed.text}"
     yield f"  {portable_path(folder.path / BUG_REPORT)}"
     yield f"  {portable_path(folder.report_path)}"
     yield f"This {shrunk.rate}:"

@@ -15,6 +15,8 @@ from typing import Any, Final
 
 from rich.console import Console
 
+from raftstorm.harness.backends.compose.backend import ComposeBackend
+from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.topology_table import format_topology
 from raftstorm.harness.errors import BadInput
@@ -59,6 +61,9 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
     guessed = plan.backend.has_guesses and "(guess)" in table
     if deployment.correction or (guessed and not failed):
         echo(_describe_observed(plan, deployment), err=as_json)
+    if isinstance(plan.backend, ComposeBackend):
+        for advice in dockerignore_advice(plan.backend.project):
+            echo(f"\n{advice}", err=as_json)
     workloads = ", ".join(plan.experiment.workload)
     echo(f"\n{failed} of {len(checks)} checks failed." if failed else f"\nReady to run: {workloads}.", err=as_json)
     if as_json:

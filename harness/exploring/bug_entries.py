@@ -23,7 +23,8 @@ from msgspec.structs import replace
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
-from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, Rate
+from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY
+from raftstorm.harness.exploring.real_shrink.trials import Rate, Target
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.results.analysis import triggers
@@ -36,6 +37,7 @@ from raftstorm.results.analysis.failure_signature import (
     failure_groups,
     failure_title,
 )
+from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.bug_report import explained_alone, read_evidence
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -76,6 +78,14 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """A failing run of its schedule, or an empty string if it has none."""
     other_schedules: dict[str, str]
     """The run of each further schedule, by its description. It may be for another bug with the same symptom."""
+    status: str = ""
+    """Either "new" or "still failing", if the last search of the same test had bugs."""
+
+    @property
+    def sightings(self) -> list[Sighting]:
+        classes = tuple({self.group.primary.trigger}.intersection(triggers.CLASSES))
+        sightings = [Sighting(each.failure, classes, each.returned) for each in self.evidence]
+        return [self.schedule.target, *sightings] if self.schedule else sightings
 
     @property
     def group(self) -> FailureGroup:
@@ -145,7 +155,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         failure = replace(self.group.primary, trigger="")
         title = FailureGroup((replace(self.evidence[0], failure=failure),)).title
         remarks = "; ".join(filter(None, (failure.workload, self.also_as)))
-        runs = f"in {len(self.seeds)} of {plural(self.search_runs, 'run')}"
+        runs = f"in {len(self.seeds)} of {plural(self.search_runs, 'run')}" + (self.status and f", {self.status}")
         return f"{self.number}. {title} ({remarks}), {runs}" if remarks else f"{self.number}. {title}, {runs}"
 
     def lines(self, store: SearchStore) -> Iterator[str]:
@@ -170,6 +180,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "number": self.number,
             "id": self.group.primary.id,
             "title": self.group.title,
+            "status": self.status or None,
             "text": self.group.brief,
             "symptoms": self.symptoms,
             "class": self.group.primary.trigger or None,
@@ -249,10 +260,28 @@ def bug_entries(
 
     bugs = numbered_bugs(outcomes, reductions)
     entries = _without_repeated_examples([_create_entry(number, bugs, store, reductions, runs) for number in bugs])
+    if earlier := [sighting for bug in store.earlier_bugs.read() for sighting in bug.sightings]:
+        entries = [replace(entry, status=_status(entry, earlier)) for entry in entries]
     if save:
         with suppress(StoreError):  # the list can be made again from the journals
             write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(journal_lengths, entries)))
     return entries
+
+
+def _status(entry: BugEntry, earlier: Sequence[Sighting]) -> str:
+    return "still failing" if any(each.recurs_as(entry.sightings[0]) for each in earlier) else "new"
+
+
+def not_seen_again(store: SearchStore, outcomes: Sequence[Outcome]) -> list[str]:
+    """Describes the bugs of the last search of the same test that none of these runs has shown."""
+    texts = []
+    for bug in store.earlier_bugs.read():
+        if bug.sightings and not any(map(Target(bug.sightings[0]).reproductions, outcomes)):
+            tried = (
+                f"nor in {plural(bug.passed, 'run')} of its reproducer" if bug.passed else "no reproducer was checked"
+            )
+            texts.append(f"{bug.sightings[0].title} (from search {plain(bug.search, 80)}; {tried})")
+    return list(dict.fromkeys(texts))
 
 
 def numbered_bugs(outcomes: Sequence[Outcome], reductions: Sequence[Reduction]) -> dict[int, Bug]:

@@ -31,6 +31,7 @@ from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE as DELETED_VALUE
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, severity
+from raftstorm.results.analysis.same_failure import LOST, Sighting, classes_in
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.views.headings import HeadingKey, heading_key
 
@@ -62,11 +63,16 @@ class Occurrence(NamedTuple):
     """What the search has recorded about the group's primary symptom, such as the episode that it followed."""
     after: tuple[str, ...]
     """The circumstances, such as "failover" and "partition" (results/analysis/triggers.py)."""
+    listed: Finding
+    """The symptom under which it is listed."""
 
     @property
     def failure(self) -> Failure:
-        """The symptom under which it is listed: a deleted value if it has that one, and otherwise the primary one."""
-        return next((symptom for symptom in self.group.symptoms if symptom.kind == DELETED_VALUE), self.group.primary)
+        return self.listed.failure
+
+    @property
+    def sighting(self) -> Sighting:
+        return Sighting(self.failure, classes_in(self.after), self.listed.returned)
 
     @property
     def key(self) -> Key:
@@ -99,7 +105,15 @@ def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> It
         for group in groups:
             finding = next(finding for finding in findings if finding.failure == group.primary)
             for after in finding.after or [()]:  # a simulated failure has no circumstances
-                yield Occurrence(outcome, group, finding, after)
+                alike = [each for each in findings if each.failure in group.symptoms and after in each.after]
+                yield Occurrence(outcome, group, finding, after, _clearest(finding, alike))
+
+
+def _clearest(primary: Finding, symptoms: Sequence[Finding]) -> Finding:
+    """Lost or deleted data names a failure even if it is not the primary symptom, as does anything but a vague one."""
+    sightings = {each: Sighting(each.failure, returned=each.returned) for each in (primary, *symptoms)}
+    clearest = min(sightings, key=lambda each: sightings[each].obscurity)
+    return clearest if sightings[primary].is_vague or sightings[clearest].harm in (LOST, DELETED_VALUE) else primary
 
 
 class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -237,17 +251,24 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
             reduced_episodes_by_key[occurrence.key].add(occurrence.origin)
 
     waiting = []
+    reduced = [reduction.schedule.target for reduction in reductions if reduction.schedule]
     for bug in list_bugs(outcomes, reductions):
         if bug.schedule is not None:
             continue
         for occurrence in bug.occurrences:
             has_attempts_left = len(reduced_episodes_by_key[occurrence.key]) < MAX_ATTEMPTS
-            if has_attempts_left and occurrence.origin not in reduced_episodes:
+            is_obscured = any(map(occurrence.sighting.is_obscured_by, reduced))
+            if has_attempts_left and not is_obscured and occurrence.origin not in reduced_episodes:
                 waiting.append(occurrence)
     return sorted(waiting, key=lambda occurrence: _urgency(occurrence, reductions))
 
 
-def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[int, bool, bool]:
-    """Headings take turns. An unknown class goes last, because it mostly turns out to be one of the others."""
+def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[object, ...]:
+    """Vague anomalies go last. Otherwise headings take turns, each with its clearest example in the whole search.
+
+    An unknown class goes after the others, because it mostly turns out to be one of them."""
+    sighting, is_unknown = occurrence.sighting, occurrence.key.trigger == triggers.UNKNOWN
     was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
-    return reductions_under(occurrence.heading, reductions), occurrence.key.trigger == triggers.UNKNOWN, was_tried
+    has_one_suspect = any(each.is_alone and each.after == occurrence.after for each in occurrence.listed.suspects)
+    turn = reductions_under(occurrence.heading, reductions)
+    return sighting.is_vague, turn, is_unknown, was_tried, sighting.obscurity, not has_one_suspect

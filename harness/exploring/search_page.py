@@ -15,7 +15,7 @@ from typing import Final
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of
+from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of, not_seen_again
 from raftstorm.harness.exploring.explorer import SearchTotals
 from raftstorm.harness.exploring.real_search.summary import add_up, avoided_in, item_rows, version_notice
 from raftstorm.harness.exploring.real_search.survey_results import survey_table
@@ -66,6 +66,7 @@ def render_search_page(store: SearchStore, run_page: str | None = PAGE) -> str:
         store=store,
         totals=totals,
         headings=headings_of(bug_entries(store, outcomes)),
+        not_seen_again=not_seen_again(store, outcomes),
         bug_report=lambda run: copy_box("Bug report in Markdown", stored_bug_report(store.kept_run(run))),
         script_policy=SCRIPT_POLICY,
         survey=survey_table(store, outcomes),

@@ -3,6 +3,7 @@
 explore.json      the experiment options and the first seed
 trials.jsonl      the outcome of every finished trial
 reductions.jsonl  every attempt to reduce a failure on real nodes; reduced/ has a failing run of each schedule
+earlier.jsonl     the bugs of the last search of the same test
 bugs.json         the list of bugs
 report.html       the page of the search, and warnings.json for rendering it again
 runs/             the failing runs, and on real nodes the inconclusive ones
@@ -21,6 +22,7 @@ from raftstorm.harness.exploring.bugs import Reduction
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.run.stored_code import Origin, sign
+from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.storage.store import write_atomically
 
 ROOT: Final = Path("results/explore")
@@ -48,12 +50,21 @@ class SearchSettings(msgspec.Struct, kw_only=True, frozen=True):
     format: int = 0
 
 
+class EarlierBug(msgspec.Struct, frozen=True):
+    search: str
+    sightings: list[Sighting]
+    """Its symptoms. The first names it."""
+    passed: int
+    """The number of runs of its reproducer that did not show it."""
+
+
 class SearchStore:
     def __init__(self, folder: Path, settings: SearchSettings) -> None:
         self.folder = folder
         self.settings = settings
         self.journal = Journal[Outcome](folder / "trials.jsonl", Outcome)
         self.reductions = Journal[Reduction](folder / "reductions.jsonl", Reduction)
+        self.earlier_bugs = Journal[EarlierBug](folder / "earlier.jsonl", EarlierBug)
 
     @property
     def origin(self) -> Origin:

@@ -14,6 +14,7 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Collection
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -81,14 +82,15 @@ class HistoryTail:
             self.events = [event for event in self.events if event.key not in idle]
 
 
-def find_anomaly(experiment: Experiment, events: list[Event]) -> dict[str, Any] | None:
-    """Returns the first anomaly as a control event, or None."""
+def find_anomaly(experiment: Experiment, events: list[Event], kinds: Collection[str] = ()) -> dict[str, Any] | None:
+    """Returns the first anomaly as a control event, or None. If `kinds` are given, only those count."""
     history = History(events)
     workloads = [plugins.load("workload", name) for name in experiment.workload]
     with budgets(CHECKER_BUDGET_S, len(events), jobs=1) as budget:
         for result in workload_results(workloads, experiment, Recording(history), budget):
-            if result.verdict is Verdict.INVALID and result.anomalies:
-                return _anomaly_event(result.checker, result.anomalies[0], history)
+            anomalies = [each for each in result.anomalies if not kinds or each.kind in kinds]
+            if result.verdict is Verdict.INVALID and anomalies:
+                return _anomaly_event(result.checker, anomalies[0], history)
     return None
 
 
@@ -106,7 +108,7 @@ def _anomaly_event(checker: str, anomaly: Anomaly, history: History) -> dict[str
     }
 
 
-def _check_continuously(folder: RunFolder) -> dict[str, Any]:
+def _check_continuously(folder: RunFolder, kinds: Collection[str] = ()) -> dict[str, Any]:
     """Checks repeatedly until there is an event to report."""
     experiment = stored_experiment(folder.run())
     with folder.history_path.open("rb") as file:
@@ -114,7 +116,7 @@ def _check_continuously(folder: RunFolder) -> dict[str, Any]:
         while True:
             began_s = time.process_time()
             tail.read()
-            if tail.events and (found := find_anomaly(experiment, tail.events)):
+            if tail.events and (found := find_anomaly(experiment, tail.events, kinds)):
                 return found
             tail.forget()
             if len(tail.events) > MAX_EVENTS:
@@ -133,4 +135,4 @@ if __name__ == "__main__":
     tune_process()
     threading.Thread(target=_exit_with_parent, daemon=True).start()
     os.nice(19)  # on Linux, the other thread keeps its priority, and so can exit promptly on a busy machine
-    print(msgspec.json.encode(_check_continuously(RunFolder(Path(sys.argv[1])))).decode(), flush=True)
+    print(msgspec.json.encode(_check_continuously(RunFolder(Path(sys.argv[1])), sys.argv[2:])).decode(), flush=True)

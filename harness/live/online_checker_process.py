@@ -16,10 +16,10 @@ from raftstorm.results.storage.store import RunFolder
 log = logging.getLogger("raftstorm")
 
 
-async def run_online_checker(folder: RunFolder, publish: Callable[[Mapping[str, Any]], object]) -> None:
+async def run_online_checker(folder: RunFolder, publish: Callable[[Mapping[str, Any]], object], *kinds: str) -> None:
     """Publishes the checker's events until it exits or this task is cancelled."""
     try:
-        process = await _start(folder)
+        process = await _start(folder, *kinds)
     except OSError as error:
         log.warning("the online checker could not start: %s", error)
         return
@@ -35,10 +35,10 @@ async def run_online_checker(folder: RunFolder, publish: Callable[[Mapping[str, 
             await process.wait()
 
 
-async def _start(folder: RunFolder) -> Process:
+async def _start(folder: RunFolder, *kinds: str) -> Process:
     with folder.log_path.open("ab") as log_file:
         return await asyncio.create_subprocess_exec(
-            *python_argv("-m", "raftstorm.harness.live.online_checker", str(folder.path)),
+            *python_argv("-m", "raftstorm.harness.live.online_checker", str(folder.path), *kinds),
             stdin=PIPE,
             stdout=PIPE,
             stderr=log_file,

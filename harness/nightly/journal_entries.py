@@ -23,10 +23,11 @@ from raftstorm.results.analysis.failure_signature import (
     signatures,
 )
 from raftstorm.results.analysis.metrics import extract_metrics
+from raftstorm.results.analysis.same_failure import sightings_in
 from raftstorm.results.analysis.triggers import circumstances_of, narrowest
 from raftstorm.results.nightly.journal_entry import BUILD, JournalEntry, Outcome, ShortSchedule
 from raftstorm.results.nightly.reproductions import separate_expected
-from raftstorm.results.storage.stored_verdict import AVAILABILITY, decode_verdict
+from raftstorm.results.storage.stored_verdict import AVAILABILITY, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
 STARVED_MS: Final = 100.0
@@ -65,9 +66,11 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
         circumstance = narrowest(circumstances_of(stored.anomalies[position]))
         if circumstance and any(group.primary == symptom for group in groups):
             circumstances.append((symptom, circumstance))
+    same = _same_failures(run.schedule, stored) if run.schedule else set()
     entry = msgspec.structs.replace(
         _entry(run, outcome, *reasons),
-        failures=flatten_groups(_merge_symptoms_of_bug(groups, run.schedule) if run.schedule else groups),
+        failures=flatten_groups(_merge_symptoms_of_bug(groups, run.schedule, same) if run.schedule else groups),
+        recurred=bool(same) if run.schedule else None,
         circumstances=tuple(dict.fromkeys(circumstances)),
         figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
@@ -88,15 +91,28 @@ def _classify(verdict: Mapping[str, Any], starved: bool, error: str) -> Outcome:
             return Outcome.HARNESS if error else Outcome.UNKNOWN
 
 
-def _merge_symptoms_of_bug(groups: Sequence[FailureGroup], schedule: ShortSchedule) -> Sequence[FailureGroup]:
-    """A search reduces each bug to a schedule. In a replay, the bug's symptoms become one failure under its name."""
+def _same_failures(schedule: ShortSchedule, verdict: StoredVerdict) -> set[tuple[str, ...]]:
+    """Returns the symptoms of a run that are the failure for which its schedule was made."""
+    symptoms, sightings = signatures({}, verdict), sightings_in(verdict)
+    return {symptoms[positions[0]].symptom for each, positions in sightings.items() if schedule.target.recurs_as(each)}
+
+
+def _merge_symptoms_of_bug(
+    groups: Sequence[FailureGroup], schedule: ShortSchedule, same: set[tuple[str, ...]]
+) -> Sequence[FailureGroup]:
+    """If a schedule's failure has recurred, its symptoms become one failure under its name.
+
+    The symptoms that usually come with it never stand in for it."""
     bug = schedule.group.primary
-    if not bug.trigger:  # the schedule is not from a search
-        return groups
-    bug_symptoms = {schedule.failure.symptom, *schedule.produced}
-    unexpected = [group for group in groups if not group.primary.pattern]
-    bug_groups = [group for group in unexpected if group.primary.symptom in bug_symptoms]
-    if not bug_groups:
+    companions = {schedule.failure.symptom, *schedule.produced} if same else set()
+    bug_groups = [
+        group
+        for group in groups
+        if not group.primary.pattern
+        and (group.primary.symptom in companions or any(each.symptom in same for each in group.symptoms))
+    ]
+    has_its_name = not bug.trigger and any(map(schedule.group.matches, groups))
+    if not bug_groups or has_its_name:
         return groups
     example = next((group for group in bug_groups if group.primary.has_name_of(bug)), bug_groups[0])
     merged = FailureGroup((msgspec.structs.replace(example.evidence[0], failure=bug),))

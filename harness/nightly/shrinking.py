@@ -23,7 +23,7 @@ from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.real_run import ChildResult, run_child, stored_entry
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
-from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups
+from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup, failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
 from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
@@ -88,9 +88,9 @@ def find_short_schedule(
     """Shrinks `source`, a run on real nodes with the failure `group`, and stores the result as the new `run`.
 
     Returns the new run's entry, or a sentence that says why no schedule fails repeatably."""
-    is_from_search = bool(group.primary.trigger)
-    if is_from_search and main_failure(source).symptom != group.primary.symptom:
-        return "`raftstorm shrink` would keep another failure, which its run names first"
+    kept = main_failure(source).failure
+    if kept.symptom not in {each.symptom for each in group.symptoms} and kept.kind != DELETED_VALUE:
+        return "`raftstorm shrink` would keep another failure of its run"
     target = RunFolder(run.folder)
     minutes = min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60)  # the other half is left for bisection
     child = _run_shrink(source, target, minutes, progress)
@@ -109,6 +109,7 @@ def find_short_schedule(
         size=f"{plural(after['faults'], 'fault')}, {after['time_limit_s']:g} s",
         failed=response["rate"]["failed"],
         runs=response["rate"]["runs"],
+        sighting=main_failure(target),
     )
     entry = stored_entry(replay_of(run, schedule), target.verdict() or {})
     return msgspec.structs.replace(entry, run=run.relative_folder)

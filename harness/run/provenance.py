@@ -22,7 +22,8 @@ from raftstorm.harness.plugins import system_loader
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.stored_code import SIGNATURES, sign
+from raftstorm.harness.run.fingerprint import FINGERPRINT, digests_of
+from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, SIGNATURES, sign, sign_images
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.versions import is_commit_id, web_address
 from raftstorm.results.storage.recorded_cluster import RecordedBackend
@@ -47,6 +48,7 @@ def describe_run(plan: Plan, name: str) -> dict[str, Any]:
         "backend": msgspec.to_builtins(RecordedBackend(backend.name, backend.simulated, backend.shares_clock)),
         "topology": msgspec.to_builtins(list(plan.topology)),
         "python": platform.python_version(),
+        **({} if backend.simulated else {FINGERPRINT: digests_of(plan)}),
     }
 
 
@@ -85,6 +87,7 @@ def with_images(tested: Mapping[str, Any], plan: Plan, images: Mapping[str, Mapp
         **tested,
         "digest": combine([tested.get("digest"), *(each["id"] for each in images.values() if not each.get("built"))]),
         "built": combine(each["id"] for each in images.values() if each.get("built")),
+        IMAGES_SIGNATURE: sign_images({name: each["id"] for name, each in images.items()}),
     }
 
 

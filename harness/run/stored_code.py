@@ -29,8 +29,10 @@ from raftstorm.harness.errors import UntrustedCode
 from raftstorm.harness.plugins.system_loader import is_location, split
 from raftstorm.results.storage.replay_command import explicit_options
 from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import mapping
 
 SIGNATURES: Final = "signatures"
+IMAGES_SIGNATURE: Final = "images_signature"
 MAX_WRITE_DELAY_S: Final = 5.0
 GIT_TIMEOUT_S: Final = 5.0
 _PLUGIN_OPTIONS: Final = ("system", "plugin", "workload", "nemesis", "checker")
@@ -71,6 +73,17 @@ def sign(options: Mapping[str, Any]) -> dict[str, str]:
     """Returns the signatures to store with these options."""
     signatures = {name: _signature(name, value) for name, value in explicit_options(options).items()}
     return {name: signature for name, signature in signatures.items() if signature is not None}
+
+
+def sign_images(ids: Mapping[str, str]) -> str | None:
+    return _signature("images", repr(sorted(ids.items())))
+
+
+def trusted_images(run: Mapping[str, Any]) -> dict[str, str]:
+    """Returns the id of each service's image, if this user ran them from this directory. An image is code too."""
+    ids = {name: str(mapping(image).get("id")) for name, image in mapping(run.get("images")).items()}
+    signature = mapping(run.get("tested")).get(IMAGES_SIGNATURE)
+    return ids if signature and signature == sign_images(ids) else {}
 
 
 def require_trusted(stored: Mapping[str, Any], named: Mapping[str, Any], origin: Origin) -> None:

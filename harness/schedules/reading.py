@@ -34,7 +34,8 @@ from raftstorm.results.storage.format_versions import unsupported_format
 T = TypeVar("T")
 MAX_MB: Final = 64
 """The size limit is generous because a schedule may contain every operation of a long run."""
-_TABLES: Final = ("fault", "operation", "load", "note")
+_TABLES: Final = ("fault", "operation", "load", "note", "repeat")
+MAX_REPEATED: Final = 5_000
 _TIMES: Final = ("at", "for", "until")
 _DURATIONS: Final = (*_TIMES, "after", "age", "timeout")
 _SECONDS_KEY: Final = re.compile(r"(?<!_per)_s$")
@@ -95,12 +96,33 @@ def read_script(path: str, bounds: Bounds) -> Script:
     _check_overlaps(faults, headings["fault"], bounds)
     operations = list(parse_all("operation", _operation))
     timed = [*parse_all("load", _load), *parse_all("note", _note)]
-    return Script(
+    script = Script(
         tuple(faults),
         tuple(sorted(operations, key=lambda operation: operation.time)),
         tuple(sorted(timed, key=lambda command: command.at_s)),
         warning=_missing_value(tables["operation"], headings["operation"]),
     )
+    for period, heading in zip(parse_all("repeat", _repeat), headings["repeat"], strict=True):
+        if period[2] * (len(script.faults) + len(script.timed_commands) + 1) > MAX_REPEATED:
+            raise heading.error(f"it would give more than {MAX_REPEATED:,} steps")
+        once, script = script, script.with_repeats(*period)
+        if script == once:
+            raise heading.error("no fault, load or note begins in its period")
+        end_s = max([*(each.until_s for each in script.faults), *(each.at_s for each in script.timed_commands)])
+        if end_s > bounds.time_limit_s:
+            raise heading.error(
+                f"it ends at {end_s:g} s, but the main phase at {bounds.time_limit_s:g} s (--time-limit)"
+            )
+        _check_overlaps(script.faults, [heading] * len(script.faults), bounds)
+    return script
+
+
+def _repeat(table: Mapping[str, Any], bounds: Bounds) -> tuple[float, float, int]:
+    check_names(table, (*_TIMES, "times"), "a repetition")
+    at_s, until_s = _span(table, bounds)
+    if not isinstance(times := table.get("times"), int) or times < 2:
+        raise BadInput(f"'times' takes a whole number, 2 or more, not {times!r}")
+    return at_s, round(until_s - at_s, 9), times
 
 
 def _tables(path: str) -> tuple[dict[str, list[dict[str, Any]]], dict[str, list[_Heading]]]:

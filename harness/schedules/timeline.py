@@ -88,6 +88,18 @@ class Script:
         """Returns the script with all its power failures, including those of triggers, strict or not."""
         return replace(self, faults=tuple(replace(fault, strict=strict and fault.cuts_power) for fault in self.faults))
 
+    def with_repeats(self, at_s: float, length_s: float, times: int) -> Script:
+        """Returns the script with what begins in a period played `times` times, back to back."""
+        faults, commands = list(self.faults), list(self.timed_commands)
+        repeated_faults = [each for each in faults if 0 <= round(each.at_s - at_s, 9) < length_s]
+        repeated_commands = [each for each in commands if 0 <= round(each.at_s - at_s, 9) < length_s]
+        for shift_s in (number * length_s for number in range(1, times)):
+            for fault in repeated_faults:
+                begin_s, until_s = round(fault.at_s + shift_s, 9), round(fault.until_s + shift_s, 9)
+                faults.append(replace(fault, at_s=begin_s, until_s=until_s))
+            commands += [replace(each, at_s=round(each.at_s + shift_s, 9)) for each in repeated_commands]
+        return replace(self, faults=tuple(faults), timed_commands=tuple(sorted(commands, key=lambda each: each.at_s)))
+
     def commands(self) -> list[ScheduledCommand]:
         """Returns the commands for the nemesis, sorted by time. At the same instant, ends come first."""
         commands = []

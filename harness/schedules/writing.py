@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import replace
 from math import isfinite
 from typing import Any
 
@@ -26,6 +27,22 @@ def write_script(script: Script, *, head: Iterable[str] = ()) -> str:
     parts += ["\n" + "".join(_command_lines(entry)) for entry in script.timed_commands]
     parts += ["\n" + "".join(_operation_lines(operation)) for operation in script.operations]
     return "".join(parts)
+
+
+def write_with_repeats(script: Script, *, head: Iterable[str] = ()) -> str:
+    """Like `write_script`, but gives a count if the script ends by playing the same period several times."""
+    faults, commands = script.faults, script.timed_commands
+    for second in range(1, len(faults)):  # the positions at which the first two rounds may begin
+        for first in range(second):
+            times, rest = divmod(len(faults) - first, second - first)
+            length_s = round(faults[second].at_s - faults[first].at_s, 9)
+            if rest or faults[first].kind != faults[second].kind:
+                continue
+            at_s = min([faults[first].at_s, *(each.at_s for each in commands)])
+            once = replace(script, faults=faults[:second], timed_commands=commands[: len(commands) // times])
+            if once.with_repeats(at_s, length_s, times) == script:
+                return f"{write_script(once, head=head)}\n[[repeat]]\nat = {at_s}\nfor = {length_s}\ntimes = {times}\n"
+    return write_script(script, head=head)
 
 
 def _fault_lines(fault: ScriptedFault) -> Iterator[str]:

@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, ObservedFailure, restore_groups
+from raftstorm.results.analysis.same_failure import Sighting, classes_in
 from raftstorm.results.analysis.triggers import harshest_class
 from raftstorm.results.storage.recorded_cluster import bundled_backend
 from raftstorm.results.views.survey_table import SurveyTable
@@ -86,6 +87,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     needs_silent_drop: bool = False
     specific: Failure | None = None
     """The symptom for which it was reduced, if that is more specific than the `failure` that its runs report."""
+    sighting: Sighting | None = None
+    """What a run must show to count as the same failure. Earlier releases did not store it."""
 
     @property
     def trigger(self) -> str:
@@ -96,6 +99,10 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     def group(self) -> FailureGroup:
         target_symptom = replace(self.specific or self.failure, trigger=self.trigger)
         return FailureGroup((ObservedFailure(target_symptom, text=""),))
+
+    @property
+    def target(self) -> Sighting:
+        return self.sighting or Sighting(self.group.primary, classes_in(self.circumstances))
 
     @property
     def produced(self) -> set[tuple[str, ...]]:
@@ -170,6 +177,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Whether each of the servers' assertions that should hold at least once did so."""
     schedule: ShortSchedule | None = None
     """Set if this run replayed a short schedule instead of the cell's own faults."""
+    recurred: bool | None = None
+    """Whether it then showed the same failure. Earlier releases did not store that."""
     circumstances: tuple[tuple[Failure, str], ...] = ()
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
     found: SearchFinding | None = None
@@ -202,6 +211,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
 
         The run may have stored it without an `expected` pattern, because the user may have added that later."""
         if not self.failures:
+            return False
+        if self.recurred is False and self.replays(group):  # a failure of the same name had another harm or trigger
             return False
         stored_patterns = {stored.primary.pattern for stored in self.groups if group.matches(stored)}
         return group.primary.pattern in stored_patterns or "" in stored_patterns

@@ -11,6 +11,7 @@ from typing import Final, Generic, NamedTuple, TypeVar
 
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure, FailureGroup, Harm, harm_of
+from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.storage.claims import FAILURE
 from raftstorm.results.storage.untrusted_values import plain
 
@@ -40,13 +41,21 @@ def heading_key(failure: Failure, trigger: str) -> HeadingKey:
 def by_heading(
     entries: Iterable[T], group_of: Callable[[T], FailureGroup], section_of: Callable[[T], Hashable] = lambda _: None
 ) -> list[Heading[T]]:
-    """Arranges ranked entries. The first of each heading is its example, and sections share no heading."""
+    """Arranges ranked entries. The clearest of each heading is its example, and sections share no heading."""
+
+    def obscurity(entry: T) -> tuple[bool, int]:
+        observed = group_of(entry).evidence[0]
+        return Sighting(observed.failure, returned=observed.returned).obscurity
+
     headings: dict[Hashable, Heading[T]] = {}
     for position, entry in enumerate(entries):
         group = group_of(entry)
         failure = group.primary
         key = (section_of(entry), heading_key(failure, failure.trigger)) if failure.trigger else position
-        if key in headings:
+        if key in headings and obscurity(entry) < obscurity(headings[key].example):
+            title, example, further = headings[key]
+            headings[key] = Heading(title, entry, [example, *further])
+        elif key in headings:
             headings[key].further.append(entry)
         else:
             headings[key] = Heading(_title(group) if failure.trigger else "", entry, [])

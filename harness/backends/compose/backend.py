@@ -111,6 +111,11 @@ class ComposeBackend(DockerBackend):
         paths = map(Path, (*contexts, directory, *overrides, *mounts))
         return [path for path in dict.fromkeys(paths) if path.exists()]
 
+    def source_digests(self) -> Mapping[str, str]:
+        from raftstorm.harness.backends.compose.images import source_digests
+
+        return source_digests(self.project)
+
     def limitations(self) -> Mapping[str, Limitation]:
         reasons = self.project.unsupported_capabilities(traits(self.system).data_directory, self._image_volumes)
         if not traits(self.system).client_only:  # other systems reconfigure and start a joining server themselves

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import json
+import os
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from hashlib import sha256
+from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import docker
+from docker.utils.build import PatternMatcher
 
 from raftstorm.harness.backends.compose import cli
 from raftstorm.harness.backends.compose.project import Project
@@ -16,7 +19,8 @@ from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.docker.engine import connect
 from raftstorm.harness.backends.docker.image.base import pull
 from raftstorm.harness.backends.docker.image.platforms import find_image
-from raftstorm.harness.backends.search_cache import once_per_search
+from raftstorm.harness.backends.search_cache import RECORDED_IMAGES, SEARCH_CACHE, once_per_search
+from raftstorm.harness.backends.source_digest import RESULTS, digest_of, digest_of_files, ignore_patterns
 from raftstorm.harness.errors import CannotRun
 
 BUILD_REPOSITORY: Final = "raftstorm/compose"
@@ -43,8 +47,8 @@ def prepare_upgrade(project: Project, tag: str, nodes: Sequence[str], progress: 
 def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[str, Image]:
     """Returns each service's image.
 
-    Every run or search builds again, from cache, so that it never tests stale code. Raises CannotRun."""
-    tags = _build(project, progress)
+    Every command builds again, from cache, so that it never tests stale code. Raises CannotRun."""
+    tags = (SEARCH_CACHE.get() or {}).get(RECORDED_IMAGES) or _build(project, progress)
     # A service may run an image that another one builds, and name it by that service's `image`.
     tag_by_image = {project.services[name].image: tag for name, tag in tags.items()}
     images: dict[str, Image] = {}
@@ -55,6 +59,40 @@ def prepare_images(project: Project, progress: Callable[[str], object]) -> dict[
             policy = "never" if tag else service.pull_policy
             images[name] = _obtain(client, service, str(tag or service.image), policy, progress)
     return images
+
+
+def source_digests(project: Project) -> dict[str, str]:
+    """Returns the fields `sources` and `services` of a fingerprint. Neither depends on where the project is."""
+    builds, services = {}, {}
+    for name, service in project.services.items():
+        if build := service.build:
+            context = Path(build.get("context", "."))
+            files = [digest_of_files(context, is_build_context=True), digest_of_files(_dockerfile(build))]
+            builds[name] = [*files, *map(build.get, ("args", "target", "dockerfile_inline"))]
+        mounts = {each.target: each.source if each.kind == "inline" else "" for each in service.volumes}
+        mounts |= {each.target: digest_of_files(Path(each.source)) for each in service.volumes if each.kind == "bind"}
+        lifecycle = service.restart_policy, service.stop_signal, service.stop_grace_period_s, service.healthcheck
+        services[name] = [service.entrypoint, service.command, service.environment, mounts, lifecycle]
+    return {"sources": digest_of(builds), "services": digest_of(services)}
+
+
+def _dockerfile(build: Mapping[str, Any]) -> Path:
+    return Path(build.get("context", "."), build.get("dockerfile", "Dockerfile"))
+
+
+def dockerignore_advice(project: Project) -> list[str]:
+    """Returns a sentence for each build context that includes our results."""
+    advice = {}
+    for build in filter(None, (service.build for service in project.services.values())):
+        context = Path(build.get("context", ".")).resolve()
+        if Path.cwd().is_relative_to(context):
+            results = Path.cwd().relative_to(context) / RESULTS
+            if not PatternMatcher(ignore_patterns(context)).matches(f"{results}/runs"):
+                file = os.path.relpath(context / ".dockerignore")
+                advice[context] = (
+                    f"Add the line `{results}` to {file}, so that stored runs do not slow down your builds."
+                )
+    return list(advice.values())
 
 
 def image_volumes(image: Image) -> list[str]:

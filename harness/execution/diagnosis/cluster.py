@@ -147,6 +147,10 @@ class _Diagnosis:
         target = self.nodes[serving if serving in client_nodes else client_nodes[0]]
         async for check in check_operations(self.world, self.system, target):
             yield check
+        statuses = [status for status in self.monitor.view().values() if status and not status.groups]
+        if any(each.role == "follower" for each in statuses) and not any(each.applied for each in statuses):
+            found = "status() has none; with `commit` and `applied`, a run notices a follower that never catches up"
+            yield Check("applied", None, found)
         async for check in check_roles(self._view(), self.monitor.leadership):
             yield check
 
@@ -178,6 +182,7 @@ class _Diagnosis:
     def _unavailable_faults(self) -> Iterator[Check]:
         # The plan's limitations were found before the images were pulled, so some of them may no longer apply.
         limitations = find_limitations(self.plan.experiment, self.plan.backend)
+        limitations |= {needs: each for needs, each in self.plan.limitations.items() if each.here}
         for name in plugins.names("fault"):
             needs = plugins.load("fault", name).needs
             if needs in limitations:

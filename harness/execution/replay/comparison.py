@@ -9,7 +9,9 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.execution.replay.confirmation import Answer, Attempt, Baseline, answer, distinct_failures
 from raftstorm.results.analysis.failure_signature import FailureGroup, failure_groups
+from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
     decode_verdict,
@@ -22,12 +24,14 @@ _PROVENANCE: Final = {"system": "system", "commit": "tested commit", "version": 
 _IsSame = Callable[[FailureGroup, FailureGroup], bool]
 
 
-class Recurrence(msgspec.Struct):
+class Recurrence(msgspec.Struct, omit_defaults=True):
     """A failure and the number of replays that showed it."""
 
     failure: str
     runs: int
     id: str
+    answer: Answer | None = None
+    """Only for a recorded failure on real nodes."""
 
 
 class Comparison(msgspec.Struct, kw_only=True):
@@ -45,10 +49,13 @@ class Comparison(msgspec.Struct, kw_only=True):
     """Whether the history, traces and logs equal the recorded ones. None unless both runs were simulated."""
     warnings: list[str]
 
-    def lines(self) -> Iterator[str]:
-        """Yields the conclusion for the terminal."""
+    def lines(self, command: str = "") -> Iterator[str]:
+        """Yields the conclusion for the terminal. `command` repeats the replay, and has no --runs."""
         yield from (f"Warning: {warning}" for warning in self.warnings)
         for each in self.failures:
+            if each.answer:
+                yield each.answer.describe(each.failure)
+                continue
             absent = (
                 "Did not recur, but the replay is inconclusive" if self.inconclusive == self.runs else "Did not recur"
             )
@@ -56,13 +63,13 @@ class Comparison(msgspec.Struct, kw_only=True):
         if not self.failures:
             yield f"The recorded run was {self.recorded_verdict or 'never checked'}: it has no failure to reproduce."
         for each in self.new_failures:
-            yield f"New failure{self._frequency(each)}: {each.failure}"
+            yield f"Another failure{self._frequency(each)}: {each.failure}"
         if self.inconclusive and self.runs > 1:
             yield f"Inconclusive runs: {self.inconclusive} of {self.runs}."
         if self.identical is not None:
             yield f"The simulation {'is identical to' if self.identical else 'differs from'} the recording."
-        elif self.failures and not self.reproduced and self.runs == 1:
-            yield "Timing varies on real nodes: --runs 10 shows how often a failure recurs."
+        if needed := max((each.answer.runs_needed for each in self.failures if each.answer), default=0):
+            yield f"To find out: {command} --runs {needed}"
 
     def _frequency(self, recurrence: Recurrence) -> str:
         return f" ({recurrence.runs} of {self.runs} runs)" if self.runs > 1 else ""
@@ -98,6 +105,29 @@ def compare_replays(
         new_failures=[_recurrence(group, replayed, is_same) for group in _new_groups(recorded, replayed, is_same)],
         identical=identical,
         warnings=warnings,
+    )
+
+
+def with_answers(
+    comparison: Comparison,
+    baselines: Sequence[Baseline],
+    verdicts: Sequence[Mapping[str, Any]],
+    attempts: Sequence[Attempt],
+    earlier: Sequence[Attempt],
+) -> Comparison:
+    """Judges the failures of a comparison as those of real nodes, where a run may pass by chance."""
+
+    def recurrence(sighting: Sighting, result: Answer | None = None) -> Recurrence:
+        runs = sum(any(map(sighting.recurs_as, attempt.sightings)) for attempt in attempts)
+        return Recurrence(sighting.title, runs, sighting.failure.id, result)
+
+    recorded = [baseline.sighting for baseline in baselines]
+    unexpected = [each for each in recorded if not each.failure.pattern]
+    return msgspec.structs.replace(
+        comparison,
+        reproduced=any(recurrence(each).runs for each in unexpected or recorded),
+        failures=[recurrence(each.sighting, answer(each, attempts, earlier)) for each in baselines],
+        new_failures=[recurrence(each) for each in distinct_failures(verdicts, recorded)],
     )
 
 

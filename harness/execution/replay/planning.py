@@ -31,7 +31,7 @@ from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.run.checking.missing_files import RunMetadata, parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment
-from raftstorm.harness.run.config.loading import normalize, override, select_plugins
+from raftstorm.harness.run.config.loading import REPRODUCES, normalize, override, select_plugins
 from raftstorm.harness.run.config.option import MAX_SECONDS
 from raftstorm.harness.run.config.plan import Plan, RecordedCommand, node_names
 from raftstorm.harness.run.config.plugin_selection import NONE
@@ -136,7 +136,7 @@ def _load_plugins(options: Mapping[str, Any]) -> None:
     select_plugins({key: options[key] for key in ("system", "plugin") if options[key] not in (NONE, [NONE])})
 
 
-def _stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:
+def stored_schedule(folder: RunFolder, experiment: Experiment, metadata: RunMetadata) -> Script:
     nodes = [node.name for node in metadata.nodes] or node_names(experiment)
     recorded = [TopologyNode(node.name, node.role, node.clients) for node in metadata.topology]
     bounds = Bounds(tuple(nodes), MAX_SECONDS, topology=Topology(recorded) if recorded else None)
@@ -150,7 +150,7 @@ def _read_simulation_inputs(source: _StoredRun, overrides: Mapping[str, Any]) ->
     simulation = _simulation_record(source.folder, source.run_json)
     requested = parse_options({**source.run_json, "options": simulation.options})  # before the swarm's random choices
     options = _inherited_options(requested, overrides, Origin.of_run(source.folder))
-    script = None if requested.schedule is None else _stored_schedule(source.folder, requested, source.metadata)
+    script = None if requested.schedule is None else stored_schedule(source.folder, requested, source.metadata)
     commands = _commands(simulation, source)
     if "time-limit" in overrides:  # the user's limit replaces the recorded stop
         commands = tuple(command for command in commands if command.words != _STOP)
@@ -203,7 +203,9 @@ def _recorded_timeline(source: _StoredRun) -> tuple[Script, float]:
     history = folder.history()
     begins_ns, ends_ns = fault_period(source.run_json, history, experiment)
     length_s = max(1.0, ceil((ends_ns - begins_ns) / 1e6) / 1000)
-    stored = Script() if experiment.schedule is None else _stored_schedule(folder, experiment, metadata)
+    stored = Script() if experiment.schedule is None else stored_schedule(folder, experiment, metadata)
+    if REPRODUCES in source.run_json:  # its rate is that of the whole schedule, which a failure may have cut short
+        return stored, experiment.time_limit
     had_only_scripted_faults = not source.was_interactive and not metadata.manual_faults
     if experiment.schedule is not None and had_only_scripted_faults:  # otherwise only the history has all faults
         if stored.has_conditions:

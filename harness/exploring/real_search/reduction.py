@@ -3,7 +3,7 @@
 Between runs, `Reducer.due` says whether there is a failure to reduce and time for it. `Reducer.reduce` then:
 
 1. reads the failing run;
-2. gives it to the shrinker (real_shrink/), which removes faults but keeps the settings and the workloads;
+2. gives it to the shrinker (real_shrink/), which removes faults and workloads but keeps the settings;
 3. journals the result as a `Reduction`;
 4. goes through the shrinker's runs, called *trials*, and makes each that showed a new failure a run of the search.
 
@@ -39,23 +39,19 @@ from raftstorm.harness.exploring.bugs import (
 from raftstorm.harness.exploring.real_search.short_schedule import short_schedule_of
 from raftstorm.harness.exploring.real_search.space import SearchSpace
 from raftstorm.harness.exploring.real_search.trials import RealTrials
-from raftstorm.harness.exploring.real_search.worker import RealTrial, anomaly_symptoms, plan_trial
+from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
 from raftstorm.harness.exploring.real_shrink.recording import Recording, read_recording
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker
-from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, keep_as_test
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, copy_as_run, keep_as_test
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
 from raftstorm.harness.nemesis.targets import ALL
-from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Harm, harm_of
-from raftstorm.results.nightly.artifacts import REPRODUCER
+from raftstorm.results.analysis.failure_signature import Harm, failure_title, harm_of
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.store import BUG_REPORT, RunFolder
-from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.store import RunFolder
 
 SESSION_SHARE: Final = 1 / 3
 """Reductions get at most this share of a session's time."""
@@ -83,8 +79,6 @@ class Due(NamedTuple):
     occurrence: Occurrence
     seconds: float
     """Its time limit."""
-    target: Target
-    """What a trial must show: this failure, or another that followed the same episode of the same run."""
 
 
 @dataclass
@@ -105,10 +99,7 @@ class Reducer:
         seconds = self._time_limit_s(len(new_headings), trial_cost_s=TRIAL_S + overhead_s)
         if not queue or seconds is None:
             return None
-        most_urgent = queue[0]
-        after_same_episode = [entry.failure for entry in queue if entry.origin == most_urgent.origin]
-        known_schedules = [reduction.schedule for reduction in self.reductions if reduction.schedule]
-        return Due(most_urgent, seconds, Target(after_same_episode, most_urgent.key.trigger, known_schedules))
+        return Due(queue[0], seconds)
 
     def _time_limit_s(self, new_headings: int, trial_cost_s: float) -> float | None:
         """Returns how long the next reduction may take, or None if it should not start now.
@@ -144,8 +135,11 @@ class Reducer:
     ) -> list[tuple[RealTrial, Outcome]]:
         """Reduces a failure. Returns the trials that showed a new failure, as runs with the next `numbers`."""
         run = due.occurrence.outcome
-        self.progress.echo(f"reducing {due.occurrence.group.title} of run {run.number}, for up to {due.seconds:.0f} s")
-        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed)
+        self.progress.echo(
+            f"reducing {failure_title(due.occurrence.failure)} of run {run.number}, for up to {due.seconds:.0f} s"
+        )
+        workloads = run.choices.get("workload") or self.space.plan.experiment.workload
+        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=run.seed, workload=tuple(workloads))
         template = RealTrial(experiment, self.space.options, run.number, run.choices, Script())
         folder = self.store.folder / FOLDER / str(len(self.reductions) + 1)
         shutil.rmtree(folder, ignore_errors=True)  # a killed session may have left it
@@ -188,24 +182,14 @@ class Reducer:
         schedule = folder.path / SCHEDULE
         experiment = msgspec.structs.replace(template.experiment, schedule=str(schedule) if schedule.exists() else None)
         plan = plan_trial(replace(template, experiment=experiment))
-        recording = read_recording(folder, plan, occurrence.group.primary, _anomaly_positions(occurrence, folder))
+        recording = read_recording(folder, plan, occurrence.sighting)
         return replace(
             recording,
-            settings=(),  # so that the shrinker removes none
-            needs_faults=self._needs_faults(occurrence),
+            settings=sorted(recording.other_workloads),
+            variable={key: value for key, value in recording.variable.items() if key not in self.space.options},
             final_restart=FINAL_RESTART in occurrence.after,
             harsher_crashes=self._harsher_crashes(occurrence, recording),
         )
-
-    def _needs_faults(self, occurrence: Occurrence) -> bool:
-        """Returns True if a trial without faults would be wasted."""
-        failure = occurrence.group.primary
-        if failure.cannot_restart:
-            return True
-        if triggers.NO_FAULT in occurrence.after:
-            return False
-        # One trial without faults is enough for each workload.
-        return failure.workload in {reduction.failure.workload for reduction in self.reductions if reduction.trials}
 
     def _harsher_crashes(self, occurrence: Occurrence, recording: Recording) -> dict[str, str]:
         """Returns, for each kind of crash that preceded the failure, a variant that is likelier to reproduce it.
@@ -227,16 +211,19 @@ class Reducer:
     def _create_shrinker(
         self, due: Due, recording: Recording, template: RealTrial, folder: Path, overhead_s: float
     ) -> RealShrinker:
+        tried_workloads = {reduction.failure.workload for reduction in self.reductions if reduction.trials}
         return RealShrinker(
             self.trials,
             template,
             folder,
             recording,
-            due.target,
+            Target(due.occurrence.sighting),
             replace(self.progress, budget_s=self.progress.now_s() + due.seconds),
             trial_s=WRONG_DATA_TRIAL_S if harm_of(due.occurrence.failure) is Harm.WRONG_DATA else TRIAL_S,
             short_enough_s=SHORT_ENOUGH_S,
             measured_runs=MEASURED_RUNS,
+            runs_control=due.occurrence.failure.workload not in tried_workloads,
+            removes_settings=False,
             overheads_s=[overhead_s],
         )
 
@@ -244,12 +231,13 @@ class Reducer:
         """Runs the shrinker. The result has a schedule only if the failure recurred."""
         shrunk = shrinker.shrink()
         reduction = Reduction(source=occurrence.outcome.number, failure=occurrence.failure, trials=len(shrinker.trials))
-        if shrunk is None:
+        others = (other.sighting for trial in shrinker.trials for other in trial.other_failures)
+        if shrunk is None or any(map(occurrence.sighting.is_obscured_by, others)):
             return reduction
         if shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0:  # it had failed only by luck
             return reduction
         with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
-            keep_as_test(RunFolder(shrunk.example.path), shrunk.example, shrunk.rate)
+            keep_as_test(RunFolder(shrunk.example.path), shrunk.example, shrinker.target, shrunk.rate)
         run = str(shrunk.example.path.relative_to(self.store.folder))
         return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
 
@@ -282,11 +270,7 @@ class Reducer:
         outcome = msgspec.structs.replace(trial.outcome, number=number)
         self.progress.echo(f"trial {trial.number} has shown a new failure, and is kept as run {number}")
         with suppress(OSError, BadInput, StoreError):  # it is listed even if its directory cannot be kept
-            path = self.store.run_path(outcome)
-            shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER, BUG_REPORT), dirs_exist_ok=True)
-            folder = RunFolder(path)
-            folder.save_run(folder.run() | {"command": replay_command(path), "name": folder.name})
-            check_run(folder)  # the verdict and the report contain the run's path
+            copy_as_run(trial, self.store.run_path(outcome))
         return outcome
 
 
@@ -294,14 +278,3 @@ def _remove_trials(folder: Path, keep: Path) -> None:
     for path in list(folder.glob("*")):
         if path != keep:
             shutil.rmtree(path, ignore_errors=True)
-
-
-def _anomaly_positions(occurrence: Occurrence, folder: RunFolder) -> list[int]:
-    """Returns the positions of an occurrence's anomalies in the verdict of its run."""
-    verdict = decode_verdict(folder.verdict())
-    positions = []
-    for position, symptom in anomaly_symptoms(verdict).items():
-        circumstances = triggers.circumstances_of(verdict.anomalies[position])
-        if symptom == occurrence.group.primary and circumstances == occurrence.after:
-            positions.append(position)
-    return positions

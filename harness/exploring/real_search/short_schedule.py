@@ -13,6 +13,7 @@ from statistics import mode
 from raftstorm.checkers.fault_effects import SILENT
 from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
 from raftstorm.harness.exploring.real_shrink.search import Shrunk
+from raftstorm.harness.exploring.real_shrink.trials import Target
 from raftstorm.harness.schedules import write_script
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure
@@ -40,6 +41,7 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         needs_strict_power=shrunk.needs_strict_power,
         needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in script.faults),
         specific=None if example.failure == example.group.primary else example.failure,
+        sighting=Target(source.sighting).narrowed_to(example.sighting),
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import gc
 import os
 import shutil
@@ -18,7 +19,7 @@ import msgspec
 
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.backends.search_cache import SEARCH_CACHE
+from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.errors import BadInput, CannotRun, PluginError, RaftstormError, WrongGuess
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
@@ -35,6 +36,7 @@ from raftstorm.harness.exploring.trial import (
     shortfalls,
     unknown_reasons,
 )
+from raftstorm.harness.live.online_checker_process import run_online_checker
 from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
@@ -46,6 +48,7 @@ from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
+from raftstorm.results.analysis.same_failure import Sighting, sightings_in
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
@@ -87,6 +90,8 @@ class RealTrial:
     """A calibration assumes a leader. These replace its `cells` if there turns out to be none."""
     path: Path | None = None
     """Where a trial of the shrinker is stored. A run of the search itself has none."""
+    ends_at: Sighting | None = None
+    """The main phase ends as soon as the history has an anomaly of this kind."""
     mailbox: Path | None = None
     """A directory that the search shares with the runs on its own machine."""
     cache: dict[str, Any] | None = field(default=None, repr=False)
@@ -124,6 +129,8 @@ class _Mailbox:
     notices: list[str] = field(default_factory=list)
     _posted: bytes = b""
     _signals: int = 0
+    _checker: asyncio.Task[None] | None = None
+    has_ended_early: bool = False
 
     def __enter__(self) -> Self:
         return self
@@ -134,7 +141,25 @@ class _Mailbox:
     def echo(self, text: str) -> None:
         self.notices.append(text)
 
+    def _watch(self, failure: Failure) -> None:
+        """Checks the history during the main phase. The final reads still follow, and have the last word."""
+
+        def on_event(event: Mapping[str, Any]) -> None:
+            self.has_ended_early = self.progress.is_out_of_time = "kind" in event
+
+        if self.progress.phase == "main" and self._checker is None:
+            folder = RunFolder(Path(self.trial.experiment.results, str(self.trial.experiment.name)))
+            with suppress(RuntimeError):  # an aborted run has no event loop any more
+                self._checker = asyncio.get_running_loop().create_task(
+                    run_online_checker(folder, on_event, failure.kind)
+                )
+        elif self.progress.phase != "main" and self._checker and not self._checker.cancelling():
+            self._checker.cancel()
+
     def refresh(self) -> None:
+        target = self.trial.ends_at
+        if target and target.failure.workload and repr(target) not in (self.trial.cache or {}):
+            self._watch(target.failure)
         if (directory := self.trial.mailbox) is None:
             return
         with suppress(OSError, StoreError):
@@ -142,7 +167,8 @@ class _Mailbox:
             if status != self._posted:
                 write_atomically(directory / str(self.trial.number), status)
                 self._posted = status
-            self.progress.is_out_of_time = not self.trial.is_for_shrinker and (directory / OUT_OF_TIME_FILE).exists()
+            if not self.trial.is_for_shrinker:
+                self.progress.is_out_of_time = (directory / OUT_OF_TIME_FILE).exists()
             if (directory / SIGNALS_FILE).stat().st_size > self._signals:
                 self._signals += 1
                 if self._signals > 1 or self.progress.phase != CHECKING:  # any signal aborts a check
@@ -154,9 +180,9 @@ def execute_trial(trial: RealTrial) -> TrialResult:
 
     Raises RaftstormError if the run cannot start."""
     os.setpgid(0, 0)  # Ctrl-C goes to the search alone, which passes it on
-    SEARCH_CACHE.set(trial.cache)
     try:
-        return _execute(trial)
+        with shared_between_runs(trial.cache):
+            return _execute(trial)
     except CannotRun as error:  # its subclasses cannot all be rebuilt in another process
         raise CannotRun(str(error)) from None
     except Exception as error:
@@ -188,6 +214,14 @@ def _execute(trial: RealTrial) -> TrialResult:
         if not isinstance(error.__context__, WrongGuess) or "services" in trial.choices:
             raise
         return _execute(_for_services(trial, error.__context__.services))
+    if (
+        trial.ends_at
+        and display.has_ended_early
+        and not interrupted
+        and not any(map(trial.ends_at.recurs_as, sightings_in(verdict)))
+    ):
+        # Another bug looks alike at first, as when a missing value comes back. So trials now run to their end.
+        return _execute(replace(trial, cache={**(trial.cache or {}), repr(trial.ends_at): "looks like another"}))
     # A run that has overrun the time limit may have met a slow recovery, so it is kept even without a verdict.
     is_of_use = outcome.reach is not None and (outcome.verdict is Verdict.VALID or display.progress.is_out_of_time)
     if interrupted and outcome.verdict is not Verdict.INVALID and not is_of_use:

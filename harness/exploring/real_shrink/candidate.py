@@ -16,7 +16,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from itertools import accumulate, pairwise
 from math import ceil, inf
@@ -24,7 +24,14 @@ from typing import Any, Final
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
-from raftstorm.harness.exploring.real_shrink.episodes import ScriptedEpisode, play, shifted, split_episodes
+from raftstorm.harness.exploring.real_shrink.episodes import (
+    ScriptedEpisode,
+    lasting,
+    play,
+    shifted,
+    split_episodes,
+    without,
+)
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
@@ -41,6 +48,8 @@ GAPS_WITHOUT_FAULTS: Final = 3
 MIN_LENGTH_S: Final = 1.0
 REPEATS: Final = 3
 """The usual number of repetitions for a failure that depends on chance."""
+PATIENT_TIMEOUT_S: Final = 5.0
+"""A request that a short fault has caught gets its response within this time, and so has a definite outcome."""
 GUESS_ROUNDS: Final = 3
 """How often the guesses are tried before the shrinker gives up."""
 
@@ -54,8 +63,6 @@ class FaultSelection:
     """Positions in `Recording.faults`."""
     gap_s: float = inf
     """Longer periods without a fault are cut to this length."""
-    stretch: float = 1.0
-    """The factor by which periods with a fault are scaled."""
     end_s: float = inf
     """The recorded time at which the main phase ends."""
     by_name: bool = False
@@ -68,8 +75,14 @@ class FaultSelection:
     substitute: int | None = None
     """A position in `Recording.substitute_episodes()`. If it is set, that episode replaces each selected one.
     Backgrounds, which are the faults that last throughout the run, stay as they are."""
+    dropped: frozenset[str] = frozenset()
+    """The schedule ids of the faults that its episodes do without."""
 
     # These fields apply to faults and to episodes alike.
+    stretch: float = 1.0
+    """The factor by which periods with a fault are scaled. Of episodes, it affects those with a single fault."""
+    varied: tuple[tuple[str, float], ...] = ()
+    """The options that have another value than in the recording."""
     repeats: int = 1
     final_restart: bool = False
     removed: frozenset[Setting] = frozenset()
@@ -82,6 +95,19 @@ def whole_run(recording: Recording) -> FaultSelection:
     faults = frozenset(range(len(recording.faults)))
     episodes = tuple(range(len(recording.episodes)))
     return FaultSelection(faults, final_restart=recording.final_restart, episodes=episodes)
+
+
+def variations(candidate: FaultSelection, recording: Recording) -> Iterator[FaultSelection]:
+    """Yields a candidate with a longer client timeout, shorter or longer faults, and more load, but no more faults."""
+    timeout_s, rate = recording.variable.get("call-timeout"), recording.variable.get("rate")
+    patient = (("call-timeout", max(2 * timeout_s, PATIENT_TIMEOUT_S)),) if timeout_s else ()
+    busy = (("rate", 2 * rate),) if rate else ()
+    if patient:
+        yield replace(candidate, varied=patient)
+    if busy:
+        yield replace(candidate, varied=busy, stretch=candidate.stretch * 2)
+    if patient or busy:
+        yield replace(candidate, varied=(*patient, *busy), stretch=candidate.stretch / 2)
 
 
 def without_faults(recording: Recording) -> FaultSelection:
@@ -99,13 +125,15 @@ class Schedule:
     """The recorded settings that the trial does without."""
     episodes: Sequence[ScriptedEpisode] = ()
     """What it plays, if it is made of episodes. `time_limit_s` is then an estimate that includes their waits."""
+    varied: tuple[tuple[str, float], ...] = ()
 
     @property
     def options(self) -> dict[str, Any]:
         """The options of a run that plays this schedule."""
         # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
         limit_s = 2 * self.time_limit_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, self.time_limit_s)
-        return {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
+        options = {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
+        return options | dict(self.varied)
 
     @property
     def description(self) -> str:
@@ -113,6 +141,7 @@ class Schedule:
         faults = plain(self.recipe, 120) if self.episodes else ", ".join(self.script.kinds)
         removed = ", ".join(sorted(setting.flags for setting in self.removed))
         text = f"{self}: {faults}" if faults else str(self)
+        text += "".join(f"; --{key} {value:g}" for key, value in self.varied)
         return f"{text}; without {removed}" if removed else text
 
     @property
@@ -133,7 +162,7 @@ class Schedule:
 
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
     lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
-    schedule = lay_out(candidate, recording)
+    schedule = replace(lay_out(candidate, recording), varied=candidate.varied)
     if candidate.relaxed:
         return replace(schedule, script=schedule.script.with_power_semantics(strict=False))
     return schedule
@@ -144,8 +173,16 @@ def episodes_of(candidate: FaultSelection, recording: Recording) -> list[Scripte
     chosen = [recording.episodes[position] for position in candidate.episodes]
     if candidate.substitute is not None:
         substitute = recording.substitute_episodes()[candidate.substitute]
-        return [episode if episode.is_background else substitute for episode in chosen]
-    return chosen
+        chosen = [episode if episode.is_background else substitute for episode in chosen]
+    episodes = []
+    for episode in chosen:
+        if any(fault.note not in candidate.dropped for fault in episode.faults):
+            episode = without(episode, candidate.dropped)
+            fault, *others = episode.faults
+            if candidate.stretch != 1 and not (others or episode.is_background or STEPS in (fault.exact or {})):
+                episode = lasting(episode, candidate.stretch * recording.lasted_s(fault.note))
+            episodes.append(episode)
+    return episodes
 
 
 def _schedule_of_episodes(candidate: FaultSelection, recording: Recording) -> Schedule:

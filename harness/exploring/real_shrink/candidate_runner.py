@@ -78,7 +78,8 @@ class CandidateRunner:
                 return
             reserved_s = sum(map(self.measurement_s, leave_time_to_measure))
             fitting = [candidate for candidate in candidates if self.request_time(self.trial_s(candidate) + reserved_s)]
-            batch, candidates = fitting[: self.workers.jobs], fitting[self.workers.jobs :]
+            jobs = self.workers.jobs if self.overheads_s else 1  # the first trial builds the images for all
+            batch, candidates = fitting[:jobs], fitting[jobs:]
             yield self._run_batch(batch)
 
     def _run_batch(self, candidates: Sequence[FaultSelection]) -> list[CandidateTrial]:

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 from math import ceil
 from typing import Final
 
@@ -20,10 +21,14 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     FaultSelection,
     episodes_of,
     schedule_of,
+    variations,
     whole_run,
     without_faults,
 )
+from raftstorm.harness.exploring.real_shrink.episodes import outage_alone
 from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.schedules.observed_conditions import scripted_id
 
 MAX_DOUBLINGS: Final = 7
 
@@ -43,28 +48,50 @@ class EpisodeCandidates:
         suspects = [position for position in self.parts(whole) if not episodes[position].is_background]
         backgrounds = [position for position, episode in enumerate(episodes) if episode.is_background]
 
-        if deciding := self.recording.deciding_episodes():
-            yield replace(self._repeat(deciding[:2], self.trial_s), final_restart=False)
         if not self.recording.needs_faults:
             yield without_faults(self.recording)
+        if deciding := self.recording.deciding_episodes():
+            yield replace(self._repeat(deciding[:2], self.trial_s), final_restart=False)
+        if alone := self._related_fault_alone(suspects[0]):
+            yield alone
+            yield from islice(self._varied(alone), 1)
         if backgrounds:  # if the likeliest episode fails without them, no later trials are needed to remove them
             yield self._repeat(suspects[:1], self.trial_s)
         for round_number in range(GUESS_ROUNDS):
             seconds = self.trial_s * 2**round_number
             yield from self._variants_of_one_episode(suspects[:1] + backgrounds, seconds)
+            if alone and round_number == 0:
+                yield from islice(self._varied(alone), 1, None)
             yield self._repeat(suspects[:2] + backgrounds, seconds)
             if round_number > 0:  # the first round is too short to repeat so many episodes often
                 yield self._repeat(suspects[:4] + backgrounds, seconds)
                 yield whole
+
+    def _related_fault_alone(self, position: int) -> FaultSelection | None:
+        """Returns the likeliest cause, played once with only the failing workload. A trigger keeps its episode."""
+        recording, faults = self.recording, self.recording.episodes[position].faults
+        related = [*map(scripted_id, recording.related_ids[:1])]
+        fault = next((each for each in faults if each.note in related), None)
+        if fault is None:
+            return None
+        others = () if STEPS in (fault.exact or {}) else (each.note for each in faults if each is not fault)
+        once = replace(whole_run(recording), episodes=(position,), removed=recording.other_workloads)
+        if outage_alone(recording.episodes[position], fault.note, 0.0, recording.effects):
+            return replace(once, substitute=0)
+        return replace(once, dropped=frozenset(others))
+
+    def _varied(self, alone: FaultSelection) -> Iterator[FaultSelection]:
+        """Starting a cluster costs more than repeating a fault. The repetitions that are not needed are cut later."""
+        for varied in variations(alone, self.recording):
+            yield replace(varied, repeats=ceil(self.trial_s / schedule_of(varied, self.recording).time_limit_s))
 
     def _variants_of_one_episode(self, positions: Sequence[int], seconds: float) -> Iterator[FaultSelection]:
         """Yields single faults in place of the episode, the episode with one workload, and the episode as it was."""
         for substitute in range(len(self.recording.substitute_episodes())):
             yield self._repeat(positions, seconds, substitute)
         as_recorded = self._repeat(positions, seconds)
-        other_workloads = frozenset(setting for setting in self.recording.settings if setting.key == "workload")
-        if other_workloads:  # they take requests from the workload that shows the failure
-            yield replace(as_recorded, removed=other_workloads)
+        if self.recording.other_workloads:
+            yield replace(as_recorded, removed=self.recording.other_workloads)
         yield as_recorded
 
     def parts(self, candidate: FaultSelection) -> list[int]:
@@ -82,7 +109,8 @@ class EpisodeCandidates:
         seconds = schedule_of(candidate, self.recording).time_limit_s
         if attempt > 0:  # the candidate may have been lucky to fail in so little time
             seconds *= REPEATS
-        return replace(self._repeat(parts, seconds, candidate.substitute), final_restart=candidate.final_restart)
+        fewer = self._repeat(parts, seconds, candidate.substitute)
+        return replace(candidate, episodes=fewer.episodes, repeats=fewer.repeats)
 
     def shorter(self, candidate: FaultSelection) -> Iterator[FaultSelection]:
         """Yields the candidate with a quarter of its repetitions, and without its final restart.
@@ -97,7 +125,8 @@ class EpisodeCandidates:
             yield replace(candidate, final_restart=False)
 
     def more_reliable(self, accepted: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
-        """Yields the last accepted candidate with ever more repetitions."""
+        """Yields the last accepted candidate with other timing and load, and then with ever more repetitions."""
+        yield from variations(accepted[-1], self.recording)
         for doublings in range(1, MAX_DOUBLINGS + 1):
             yield replace(accepted[-1], repeats=accepted[-1].repeats * 2**doublings)
 

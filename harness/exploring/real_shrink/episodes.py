@@ -8,6 +8,7 @@ many episodes, such as slow links, is a *background*.
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from itertools import zip_longest
@@ -16,6 +17,7 @@ from typing import Final, NamedTuple
 from raftstorm.checkers.fault_effects import ABSENCES, Effect, Effects
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.schedule import START_S, TICK_S
+from raftstorm.harness.exploring.real_shrink.recorded_faults import lists_of_names
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
@@ -145,17 +147,53 @@ def _end_s(faults: Iterable[ScriptedFault]) -> float:
 
 
 def _describe(fault: ScriptedFault) -> str:
-    """Says what a fault does to whom, as in "partition leader->follower". It omits durations and node numbers."""
+    """Says what a fault does to whom, as in "kill 2 followers". It omits durations and node numbers."""
     details = fault.exact or {}
     if STEPS in details:
         return ", ".join(dict.fromkeys(f"{step.get('do')} on {step.get('on')}" for step in details[STEPS]))
     if details.keys() == {"links", "delay_s"}:
         return "slow links"
-    targets: Sequence[object] = next((details[key] for key in ("nodes", "groups", "links") if details.get(key)), [])
-    separator = "->" if "links" in details else "+"
-    names = [separator.join(map(str, each)) if isinstance(each, list) else str(each) for each in targets]
-    roles = dict.fromkeys(re.sub(r"\d+", "*", name).replace("follower-*", "follower") for name in names)
-    return " ".join(filter(None, (fault.kind, fault.variant, *roles)))
+    groups, links = lists_of_names(details.get("groups")), lists_of_names(details.get("links"))
+    if groups:
+        first, *others = map(_describe_nodes, groups)
+        return f"{fault.kind} {first} from {' and from '.join(others) or 'the others'}"
+    if links and all(len(link) == 2 for link in links):
+        senders, receivers = map(_describe_nodes, zip(*links, strict=True))
+        return f"{fault.kind} on the links " + (
+            f"among {senders}" if senders == receivers else f"from {senders} to {receivers}"
+        )
+    nodes = map(_describe_nodes, lists_of_names([details.get("nodes")]))
+    return " ".join(filter(None, ("power off" if fault.cuts_power else fault.kind, fault.variant, *nodes)))
+
+
+def _describe_nodes(nodes: Iterable[str]) -> str:
+    """Returns words such as "the leader and 2 followers" or "1 ldap node". A name without a number stays as it is."""
+    words = []
+    for name, count in Counter(re.sub(r"[-_]?\d+(?=$|@)", "#", node) for node in dict.fromkeys(nodes)).items():
+        stem, number, scope = name.partition("#")
+        noun = {"follower": stem, "n": "node", "node": "node"}.get(stem, f"{stem} node")
+        words.append(plural(count, noun) + scope if number else _VICTIMS.get(name, name))
+    return " and ".join(words)
+
+
+def without(episode: ScriptedEpisode, fault_ids: frozenset[str]) -> ScriptedEpisode:
+    """Returns an episode without some of its faults. At least one must remain."""
+    first, *others = (fault for fault in episode.faults if fault.note not in fault_ids)
+    if len(others) + 1 == len(episode.faults):
+        return episode
+    faults = (replace(first, episode="", begin_when=episode.faults[0].begin_when), *others)
+    return episode._replace(kind=_kind_of(faults), faults=faults)
+
+
+def lasting(episode: ScriptedEpisode, seconds: float) -> ScriptedEpisode:
+    """Returns an episode of one fault with a fixed duration, in place of the condition that ended it."""
+    [fault] = episode.faults
+    seconds = max(0.1, round(seconds, 1))
+    added_s = seconds - (fault.until_s - fault.at_s)
+    faults = (replace(fault, until_s=fault.at_s + seconds, end_when=Condition()),)
+    loads = (replace(each, at_s=each.at_s + added_s) if each.at_s >= fault.until_s else each for each in episode.loads)
+    kind, length_s = f"{_describe(fault)} for {seconds:g} s", episode.length_s + added_s
+    return ScriptedEpisode(kind, faults, length_s, took_s=length_s + RESUMED_S, loads=tuple(loads))
 
 
 def outage_alone(
@@ -225,7 +263,7 @@ def play(episodes: Sequence[ScriptedEpisode]) -> tuple[Script, float]:
             first, *others = (shifted(replace(fault, note=""), shift_s) for fault in episode.faults)
             faults += [replace(first, episode=episode.kind), *others]
             loads += [replace(load, at_s=round(load.at_s + shift_s, 3)) for load in episode.loads]
-            clock_s += episode.length_s
+            clock_s += round(episode.length_s, 3)
     backgrounds = [episode.faults[0] for episode in episodes if episode.is_background]
     end_s = round(clock_s, 3)
     throughout = [

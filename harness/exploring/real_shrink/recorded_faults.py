@@ -112,7 +112,7 @@ def _tiers(metadata: RunMetadata) -> dict[str, list[str]]:
 def _with_tiers(fault: ScriptedFault, tiers: Tiers) -> ScriptedFault:
     """Returns the fault with the name of a tier wherever it lists all nodes of that tier."""
     exact = dict(fault.exact or {})
-    groups, links = _lists_of_names(exact.get("groups")), _lists_of_names(exact.get("links"))
+    groups, links = lists_of_names(exact.get("groups")), lists_of_names(exact.get("links"))
     if _is_names(exact.get("nodes")):
         exact["nodes"] = _collapse(exact["nodes"], tiers)
     elif groups:
@@ -148,5 +148,5 @@ def _is_names(value: Any) -> bool:
     return isinstance(value, list) and all(isinstance(name, str) for name in value)
 
 
-def _lists_of_names(value: Any) -> list[list[str]]:
+def lists_of_names(value: Any) -> list[list[str]]:
     return value if isinstance(value, list) and all(map(_is_names, value)) else []

@@ -24,6 +24,7 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.crash_points import read_crash_points
+from raftstorm.harness.execution.replay.confirmation import stored_baseline
 from raftstorm.harness.execution.replay.recorded_timing import fault_period
 from raftstorm.harness.exploring.real_shrink.episodes import (
     ScriptedEpisode,
@@ -44,8 +45,8 @@ from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circumstances
-from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
-from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY
+from raftstorm.results.analysis.same_failure import OUTAGE, Sighting, sightings_by_failure, sightings_in
+from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY, NO_FAULT
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain, whole
@@ -72,6 +73,8 @@ class Recording:
     operations: Sequence[Invocation] = ()
     """The operations of the run's schedule, if it had any."""
     settings: Sequence[Setting] = ()
+    variable: Mapping[str, float] = field(default_factory=dict)
+    """The recorded client timeout and request rate, as far as trials may change them."""
     episodes: Sequence[ScriptedEpisode] = ()
     """The episodes of its schedule, if it is to be shrunk by episodes rather than by faults."""
     effects: Mapping[str, Effects] = field(default_factory=dict)
@@ -79,13 +82,23 @@ class Recording:
     harsher_crashes: Mapping[str, str] = field(default_factory=dict)
     """For some kinds of fault, a variant that a trial may use even if the run did not."""
     needs_faults: bool = False
-    """True if a trial without faults would be wasted."""
+    """True if a trial without faults cannot show the same failure."""
     related_ids: Sequence[str] = ()
     """The history ids of the faults that may have caused the failure, the likeliest first."""
     disk_ids: frozenset[str] = frozenset()
     """The history ids of all power and disk faults. That of the final restart is empty."""
     failed_s: float = inf
     """When the failure first showed."""
+
+    @property
+    def other_workloads(self) -> frozenset[Setting]:
+        """They take requests from the workload that shows the failure."""
+        return frozenset(setting for setting in self.settings if setting.key == "workload")
+
+    def lasted_s(self, schedule_id: str) -> float:
+        return next(
+            (each.until_s - each.at_s for each in self.faults[::-1] if scripted_id(each.id) == schedule_id), 0.0
+        )
 
     def suspects(self) -> list[int]:
         """Returns the positions of all faults: the related ones, the latest before the failure, and then the rest."""
@@ -132,9 +145,7 @@ class Recording:
         # The first reported fault without the rest of its episode, if that fault takes a node away.
         if reported:
             position, schedule_id = reported[0]
-            durations_s = {scripted_id(fault.id): fault.until_s - fault.at_s for fault in self.faults}
-            lasted_s = durations_s.get(schedule_id, 0.0)
-            if alone := outage_alone(self.episodes[position], schedule_id, lasted_s, self.effects):
+            if alone := outage_alone(self.episodes[position], schedule_id, self.lasted_s(schedule_id), self.effects):
                 substitutes.append(alone)
 
         # The most suspect crash that has a harsher variant, in that variant.
@@ -155,42 +166,31 @@ class Recording:
                 yield _EpisodeFault(position, schedule_id=fault.note)
 
 
-def main_failure(folder: RunFolder) -> Failure:
-    """Returns the failure that a run's summary names first. Raises BadInput if it has none."""
+def main_failure(folder: RunFolder) -> Sighting:
+    """Returns the clearest example of the first failure in a run's summary that is not vague. Raises BadInput."""
     verdict = decode_verdict(folder.verdict())
     if not verdict.verdict:
         raise BadInput(f"{folder.name} has no verdict: `raftstorm check` must find a failure before it can be shrunk.")
-    groups = failure_groups(folder.run(), verdict)
-    if verdict.verdict != Verdict.INVALID or not groups:
+    failures = [sightings[0] for sightings in sightings_by_failure(verdict)]
+    if verdict.verdict != Verdict.INVALID or not failures:
         raise BadInput(f"Only an invalid run can be shrunk, and {folder.name} is {plain(verdict.verdict, 20)}.")
-    return groups[0].primary
+    if baseline := stored_baseline(folder.run(), "run.json"):  # it has been shrunk before
+        return baseline.sighting
+    return min(failures, key=lambda each: (bool(each.failure.pattern), each.is_vague))
 
 
-def is_same_failure(symptom: Failure, target: Failure) -> bool:
-    """Returns whether a symptom counts as the failure that is being shrunk."""
-    if symptom.pattern and not target.pattern:  # an expected failure cannot stand in for an unexpected one
-        return False
-    if symptom.has_name_of(target) or symptom.may_be(target):
-        return True
-    if symptom.rule and target.rule and symptom.rule != target.rule:  # two violated invariants are two bugs
-        return False
-    # One bug shows as several anomalies of a workload, such as a counter that is too high or too low.
-    return bool(target.workload) and symptom.workload == target.workload
-
-
-def read_recording(folder: RunFolder, replay: Plan, target: Failure, anomaly_indexes: Sequence[int] = ()) -> Recording:
-    """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected.
-
-    `anomaly_indexes` selects the verdict's anomalies to explain. The default is all like `target`."""
+def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recording:
+    """Reads a run that shows `target`. `replay` is the plan that replays it, whose plug-ins must be selected."""
     run = folder.run()
     history = folder.history()
     evidence = Evidence.of(history, run=run, statuses=folder.statuses())
-    related_ids, failed_ns = _read_failure(folder, target, anomaly_indexes, evidence)
+    related_ids, failed_ns = _read_failure(folder, target, evidence)
     begins_ns, ends_ns = fault_period(run, history, parse_options(run))
 
     faults, loads = read_timeline(folder, history, replay.script, begins_ns, ends_ns)
     points = read_crash_points(folder.path)
     operations = replay.script.operations if replay.script else ()
+    options = replay.experiment.stored_options()
     return Recording(
         faults=[
             replace(
@@ -204,7 +204,10 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, anomaly_ind
         loads=loads,
         operations=operations,
         # Scripted operations belong to particular workloads and clients, so those settings must stay.
-        settings=[] if operations else settings_of(replay.experiment, replay.system, target.workload),
+        settings=[] if operations else settings_of(replay.experiment, replay.system, target.failure.workload),
+        # A higher load or a longer timeout could make an outage of its own.
+        variable={} if operations or target.harm == OUTAGE else {key: options[key] for key in ("call-timeout", "rate")},
+        needs_faults=bool(target.classes) and NO_FAULT not in target.classes,
         related_ids=related_ids,
         disk_ids=frozenset(fault.id for fault in evidence.disruptions if fault.in_force and fault.effects & ON_DISK),
         failed_s=(failed_ns - begins_ns) / NS,
@@ -213,16 +216,13 @@ def read_recording(folder: RunFolder, replay: Plan, target: Failure, anomaly_ind
     )
 
 
-def _read_failure(
-    folder: RunFolder, target: Failure, anomaly_indexes: Sequence[int], evidence: Evidence
-) -> tuple[list[str], int]:
+def _read_failure(folder: RunFolder, target: Sighting, evidence: Evidence) -> tuple[list[str], int]:
     """Returns the candidates of a failure's anomalies, beginning with the shortest list, and when the first showed."""
     verdict = decode_verdict(folder.verdict())
     if any(CANDIDATES not in anomaly.details for anomaly in verdict.anomalies):  # earlier releases stored none
         verdict = decode_verdict(with_circumstances(folder.verdict() or {}, evidence))
-    if not anomaly_indexes:
-        symptoms = signatures(folder.run(), verdict)
-        anomaly_indexes = [index for index, symptom in symptoms.items() if is_same_failure(symptom, target)]
+    alike = {each: positions for each, positions in sightings_in(verdict).items() if target.recurs_as(each)}
+    anomaly_indexes = alike.get(target) or [position for positions in alike.values() for position in positions]
     details = [verdict.anomalies[index].details for index in anomaly_indexes]
     candidates = sorted((listing(each[CANDIDATES]) for each in details), key=len)
     failed_ns = min((whole(each.get(FAILED_BY)) or 0 for each in details), default=evidence.end_ns)

@@ -3,12 +3,12 @@
 A *candidate* is a part of the recorded run, and a *trial* is one run of a candidate. A candidate that fails is
 *accepted* as the smallest so far. One pass proves little, so candidates get several trials. The steps are:
 
-1. Reproduce: try guesses, such as the most suspect fault alone, until one fails.
-2. Remove faults or episodes by delta debugging.
+1. Reproduce: try guesses, such as the most suspect fault alone, until one fails. Then run once without faults.
+2. Remove faults or episodes by delta debugging, and then each kind of fault within the episodes.
 3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can.
 4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
 5. Measure its failure rate in fresh trials, because the earlier steps favour candidates that were lucky. If the rate
-   is low, measure ever longer candidates instead.
+   is low, vary the timing and the load, and only then measure ever longer candidates.
 6. Remove settings from a reliable candidate, and measure again.
 """
 
@@ -31,8 +31,10 @@ from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.real_shrink.candidate import (
     FaultSelection,
     Schedule,
+    episodes_of,
     schedule_of,
     whole_run,
+    without_faults,
 )
 from raftstorm.harness.exploring.real_shrink.candidate_runner import (
     MAX_CONSECUTIVE_ERRORS,
@@ -43,7 +45,8 @@ from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeCandid
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without
 from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
-from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Rate, Target
+from raftstorm.results.analysis.failure_signature import Harm, harm_of
 
 MAX_ATTEMPTS: Final = 4
 """The most trials that a subset of the faults gets."""
@@ -52,27 +55,15 @@ CONFIRMATIONS: Final = 2
 RELIABLE_SHARE: Final = 0.75
 """A candidate is reliable if it fails in this share of its measured runs."""
 WANTED_RATE: Final = 0.9
-MAX_MEASUREMENTS: Final = 8
+MAX_MEASUREMENTS: Final = 11
 """The most candidates that are measured."""
+
+WATCHED_S: Final = 15.0
+"""A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
 
 STRICT_ONLY: Final = "only with strict POSIX power failures: it passed with those of ext4 and XFS"
 INTERRUPTED: Final = "the search was interrupted"
 OUT_OF_TIME: Final = "the time limit (--minutes) left no room for some trials"
-
-
-class Rate(NamedTuple):
-    """How many fresh runs showed the failure. The inconclusive ones are among those that did not."""
-
-    failed: int = 0
-    runs: int = 0
-    inconclusive: int = 0
-
-    def __str__(self) -> str:
-        if not self.runs:
-            return "failed during the search, but its rate was not measured"
-        others = f" ({self.inconclusive} inconclusive)" if self.inconclusive else ""
-        rate = f"{self.failed} of {plural(self.runs, 'run')}{others}"
-        return f"fails in {rate}" if self.failed else f"failed during the search, but then in {rate}"
 
 
 class Shrunk(NamedTuple):
@@ -113,6 +104,8 @@ class RealShrinker:
     short_enough_s: float = 0.0
     """No trials are spent on shortening a candidate of this length."""
     measured_runs: int = 5
+    removes_settings: bool = True
+    runs_control: bool = True
     overheads_s: list[float] = field(default_factory=list)
     """How much longer than its main phase each trial took."""
 
@@ -136,9 +129,11 @@ class RealShrinker:
 
     def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
-        options = {**template.options, **options_without(template.experiment, schedule.removed)}
-        run = replace(template, options=options, choices=template.choices | schedule.options, script=schedule.script)
-        return replace(run, number=number, path=self.folder / f"trial-{number}")
+        removed = options_without(template.experiment, schedule.removed)
+        choices = {key: value for key, value in template.choices.items() if key not in removed} | schedule.options
+        run = replace(template, options={**template.options, **removed}, choices=choices, script=schedule.script)
+        ends_at = self.target.sighting if schedule.time_limit_s > WATCHED_S else None
+        return replace(run, number=number, path=self.folder / f"trial-{number}", ends_at=ends_at)
 
     def _schedule(self, candidate: FaultSelection) -> Schedule:
         return schedule_of(candidate, self.recording)
@@ -148,7 +143,9 @@ class RealShrinker:
         passed_with_relaxed_power = False
         try:
             if self._reproduce():
+                self._try_without_faults()
                 self._remove_faults()
+                self._remove_kinds()
                 passed_with_relaxed_power = self._relax_power()
                 self._shorten()
                 self._measure_until_reliable()
@@ -218,6 +215,13 @@ class RealShrinker:
             self._accept_first_failure([guess for guess in untried if guess.pinned or self._has_fewer_faults(guess)])
         return True
 
+    def _try_without_faults(self) -> None:
+        """The same harm without any fault is another failure, but one that the user should hear about."""
+        control = replace(without_faults(self.recording), final_restart=False, removed=self._smallest.removed)
+        is_wrong_data = harm_of(self.target.sighting.failure) is Harm.WRONG_DATA
+        if self.runs_control and self.recording.needs_faults and is_wrong_data:
+            list(self._candidate_runner.run_in_batches([control], [self._smallest]))
+
     def _has_fewer_faults(self, candidate: FaultSelection) -> bool:
         return len(self._schedule(candidate).script.faults) < len(self._schedule(self._smallest).script.faults)
 
@@ -240,6 +244,16 @@ class RealShrinker:
             if accepted := self._accept_first_failure(due, reserved_measurements=1):
                 return candidates.index(accepted)
         return None
+
+    def _remove_kinds(self) -> None:
+        """Removes each kind of fault that the remaining episodes do not need."""
+        for kind in self._schedule(self._smallest).script.kinds:
+            episodes = [each for each in episodes_of(self._smallest, self.recording) if not each.is_background]
+            faults = [fault for episode in episodes for fault in episode.faults]
+            ids = [fault.note for fault in faults if fault.kind == kind]
+            if 0 < len(ids) < len(faults):
+                fewer = replace(self._smallest, dropped=self._smallest.dropped.union(ids))
+                self._accept_first_failure([fewer] * CONFIRMATIONS, reserved_measurements=1)
 
     def _relax_power(self) -> bool:
         """Accepts milder power failures if the failure remains. Returns True if their trials passed instead."""
@@ -299,8 +313,14 @@ class RealShrinker:
         for candidate in finalists:
             if self._is_reliable(candidate):
                 return candidate
-        best = max(finalists, key=lambda candidate: self._rate(candidate).failed)
-        if all(result.trial.reproductions for result in self._trials_with_any_repeats(best)):
+        # More faults than the recorded run had are only worth it if they make the test reliable.
+        limit = len(self.recording.faults)
+        small = [each for each in finalists if len(self._schedule(each).script.faults) <= limit]
+        best = max(
+            [each for each in small if self._rate(each).failed] or finalists,
+            key=lambda candidate: self._rate(candidate).failed,
+        )
+        if self._rate(best).failed or all(each.trial.reproductions for each in self._trials_with_any_repeats(best)):
             return best
         # It is unreliable, so it gets back any repetitions that step 4 has removed.
         same_but_for_repeats = [earlier for earlier in self._accepted if replace(earlier, repeats=best.repeats) == best]
@@ -341,7 +361,7 @@ class RealShrinker:
     def _remove_settings(self) -> None:
         """Removes settings from a reliable candidate in the time that is left, and measures the result."""
         chosen = self._best_candidate()
-        if not self._is_reliable(chosen):
+        if not self.removes_settings or not self._is_reliable(chosen):
             return
         self.progress.begin("reducing settings")
         self._accept(chosen)  # shrinking goes on from here, even if a smaller candidate has failed

@@ -26,7 +26,9 @@ def settings_of(experiment: Experiment, system: System, workload: str) -> list[S
     # Only parameters with safe values tune the server. Others, such as a password, may be needed to reach it.
     declared = system.parameters() if hasattr(system, "with_parameters") and hasattr(system, "parameters") else {}
     tunable = {name for name, parameter in declared.items() if parameter.safe}
-    settings = [Setting("param", f"--param {each}", each) for each in experiment.param if each.split("=")[0] in tunable]
+    unchanged = {f"{name}={parameter.default}".lower() for name, parameter in declared.items()}
+    changed = [each for each in experiment.param if each.lower() not in unchanged]
+    settings = [Setting("param", f"--param {each}", each) for each in changed if each.split("=")[0] in tunable]
     if workload in experiment.workload:
         others = [name for name in experiment.workload if name != workload]
         settings += [Setting("workload", f"--workload {name}", name) for name in others]

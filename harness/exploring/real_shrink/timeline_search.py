@@ -2,8 +2,7 @@
 
 The shrinker asks for them in this order:
 
-1. `guesses`: the whole run, and then its most suspect faults alone. Starting a cluster costs more than a few seconds
-   of faults, so a guess gives a fault ample time to act.
+1. `guesses`: the related fault alone and its variations, the whole run, and then other suspects with ample time to act.
 2. `parts` and `with_only`: subsets of the faults of a candidate that has failed.
 3. `shorter`: the same faults in less time.
 4. `more_reliable`: longer candidates again, if the shortest fails too seldom.
@@ -16,6 +15,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from itertools import islice
 from math import inf
 from typing import Final
 
@@ -27,6 +27,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     REPEATS,
     FaultSelection,
     schedule_of,
+    variations,
     whole_run,
     without_faults,
 )
@@ -84,19 +85,18 @@ class TimelineCandidates:
     recording: Recording
 
     def guesses(self) -> list[FaultSelection]:
-        """Returns the candidates to try first: the whole run, and then those that are likely and cheap.
-
-        The whole run comes first, because a part that passes means nothing until the failure is known to recur."""
+        """Returns the candidates to try first. Without a related fault, they begin with the whole run."""
         recording = self.recording
         whole = whole_run(recording)
         suspects = _distinct_suspects(recording)
         single_faults = [FaultSelection(recording.with_prerequisites([position]), GAP_S) for position in suspects[:3]]
         pinnable = {position for position, fault in enumerate(recording.faults) if fault.pinned_steps}
 
-        guesses = [whole]
+        guesses = [*self._first_guesses(single_faults[:1], pinnable), whole]
         guesses += [replace(guess, pinned=True) for guess in single_faults if guess.faults & pinnable]
         guesses += [with_ample_time(guess, recording) for guess in single_faults]
-        guesses.append(without_faults(recording))
+        if not recording.needs_faults:
+            guesses.append(without_faults(recording))
         if single_faults:
             likeliest = single_faults[0]
             guesses.append(replace(likeliest, final_restart=recording.final_restart))
@@ -107,6 +107,23 @@ class TimelineCandidates:
         guesses.append(replace(whole, by_name=True))  # the failure may depend on a particular node
         return _without_duplicates(guesses, recording) * GUESS_ROUNDS
 
+    def _first_guesses(self, likeliest: Sequence[FaultSelection], pinnable: set[int]) -> Iterator[FaultSelection]:
+        recording = self.recording
+        if likeliest and recording.related_ids:
+            alone = replace(likeliest[0], removed=recording.other_workloads)
+            if not recording.related_ids[0]:  # the final restart
+                alone = replace(without_faults(recording), removed=recording.other_workloads)
+            yield alone
+            if alone.faults & pinnable:
+                yield replace(alone, pinned=True)
+            # What was active at the same time may have prepared the fault, as a pause causes the election that it hits.
+            spans = [(recording.faults[each].at_s, recording.faults[each].until_s) for each in alone.faults]
+            faults = enumerate(recording.faults)
+            overlapping = (at for at, each in faults if any(each.at_s <= b and a <= each.until_s for a, b in spans))
+            yield from islice(variations(alone, recording), 1)
+            yield replace(alone, faults=recording.with_prerequisites(overlapping))
+            yield from variations(alone, recording)
+
     def parts(self, candidate: FaultSelection) -> list[int]:
         """Returns the positions of a candidate's faults, the likeliest cause first."""
         return [position for position in self.recording.suspects() if position in candidate.faults]
@@ -116,6 +133,8 @@ class TimelineCandidates:
 
         The first attempt also shortens long gaps."""
         if self.recording.with_prerequisites(parts) != set(parts):
+            return None
+        if self.recording.needs_faults and not parts and not candidate.final_restart:
             return None
         gap_s = min(candidate.gap_s, WIDE_GAP_S) if attempt == 0 else candidate.gap_s
         return replace(candidate, faults=frozenset(parts), gap_s=gap_s)
@@ -154,8 +173,9 @@ class TimelineCandidates:
         """Yields ever larger candidates that may fail more often than the last one that was accepted."""
         smallest = accepted[-1]
         before_shortening = next(earlier for earlier in accepted if earlier.faults == smallest.faults)
-        yield repeated(smallest, self.recording)
         yield before_shortening
+        yield from variations(before_shortening, self.recording)
+        yield repeated(smallest, self.recording)
         yield with_ample_time(before_shortening, self.recording)
         yield repeated(smallest, self.recording, REPEATS**2)
         yield repeated(smallest, self.recording, REPEATS**3)

@@ -2,27 +2,30 @@
 
 from __future__ import annotations
 
+import shutil
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
-from raftstorm.harness.exploring.bugs import DELETED_VALUE, Occurrence, occurrences_in
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.harness.execution.replay.confirmation import Baseline, Tally
+from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
-from raftstorm.harness.exploring.real_shrink.recording import is_same_failure
 from raftstorm.harness.exploring.trial import Outcome
-from raftstorm.harness.run.checking.stored_run import parse_options
+from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
+from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.config.plugin_selection import NONE
-from raftstorm.harness.schedules import Script, write_script
-from raftstorm.harness.schedules.writing import toml
-from raftstorm.results.analysis import triggers
-from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.harness.run.fingerprint import fingerprint_of
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules.writing import toml, write_with_repeats
+from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
-from raftstorm.results.nightly.journal_entry import ShortSchedule
-from raftstorm.results.storage.store import RunFolder, write_atomically
+from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
 
 NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
 ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
@@ -32,34 +35,42 @@ ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
 class Target(NamedTuple):
     """The failure that a trial must show to count as a reproduction."""
 
-    failures: Sequence[Failure]
-    """Any of these counts."""
-    trigger: str = triggers.UNKNOWN
-    """The class of their trigger. If it is known, the same symptom after another class of fault is another bug."""
-    known: Sequence[ShortSchedule] = ()
-    """The schedules of the bugs that have been reduced already."""
+    sighting: Sighting
 
     def reproductions(self, outcome: Outcome) -> list[Occurrence]:
-        """Returns a trial's failures with one of the symptoms, or else similar ones that belong to no known bug."""
-        shown = [*occurrences_in([outcome]), *occurrences_in([outcome], expected=True)]
-        if self.trigger in triggers.CLASSES:
-            shown = [each for each in shown if each.key.trigger in (self.trigger, triggers.UNKNOWN, triggers.NO_FAULT)]
-        wanted = {(failure.symptom, failure.pattern) for failure in self.failures}
-        same = [each for each in shown if (each.failure.symptom, each.failure.pattern) in wanted]
-        if same:
-            return same
-        known_symptoms = {symptom for schedule in self.known for symptom in schedule.produced}
-        new = [each for each in shown if each.failure.symptom not in known_symptoms]
-        return [each for each in new if any(_is_similar(each, failure) for failure in self.failures)]
+        """Returns the symptoms of a trial that are the same failure, the most similar first."""
+        groups = {
+            each.group: each for expected in (False, True) for each in occurrences_in([outcome], expected=expected)
+        }
+        shown = [
+            occurrence._replace(listed=finding, after=after)
+            for group, occurrence in groups.items()
+            for finding in (*outcome.findings, *outcome.expected)
+            if finding.failure in group.symptoms
+            for after in finding.after or [()]
+        ]
+        same = [each for each in shown if self.sighting.recurs_as(each.sighting)]
+        return sorted(same, key=lambda each: (each.failure != self.sighting.failure, len(each.sighting.classes)))
+
+    def narrowed_to(self, shown: Sighting) -> Sighting:
+        """Returns a reproduction without the classes of fault that the original did not have."""
+        shared = tuple(each for each in shown.classes if each in self.sighting.classes)
+        return msgspec.structs.replace(shown, classes=shared or shown.classes)
 
 
-def _is_similar(occurrence: Occurrence, target: Failure) -> bool:
-    if target.kind == DELETED_VALUE:  # no other anomaly of its workload can stand in for this one
-        return False
-    if target.cannot_restart and occurrence.failure.cannot_restart:
-        # What a crash leaves in a file is random, and so is the error of the server that reads it.
-        target = msgspec.structs.replace(target, site="")
-    return any(is_same_failure(symptom, target) for symptom in occurrence.group.symptoms)
+class Rate(NamedTuple):
+    """How many fresh runs showed the failure. The inconclusive ones are among those that did not."""
+
+    failed: int = 0
+    runs: int = 0
+    inconclusive: int = 0
+
+    def __str__(self) -> str:
+        if not self.runs:
+            return "failed during the search, but its rate was not measured"
+        others = f" ({self.inconclusive} inconclusive)" if self.inconclusive else ""
+        rate = f"{self.failed} of {plural(self.runs, 'run')}{others}"
+        return f"fails in {rate}" if self.failed else f"failed during the search, but then in {rate}"
 
 
 class FinishedTrial(NamedTuple):
@@ -74,25 +85,43 @@ class FinishedTrial(NamedTuple):
 
     @property
     def other_failures(self) -> list[Occurrence]:
-        reproduced = {occurrence.failure for occurrence in self.reproductions}
-        return [occurrence for occurrence in occurrences_in([self.outcome]) if occurrence.failure not in reproduced]
+        reproduced = {occurrence.sighting for occurrence in self.reproductions}
+        return [occurrence for occurrence in occurrences_in([self.outcome]) if occurrence.sighting not in reproduced]
+
+    @property
+    def result(self) -> str:
+        if self.reproductions:
+            return f"the same failure ({self.reproductions[0].sighting.title})"
+        if others := self.other_failures:
+            return f"another failure ({others[0].sighting.title})"
+        return self.outcome.verdict.value + "".join(f" ({reason})" for reason in self.outcome.reasons[:1])
 
     def __str__(self) -> str:
-        if self.reproductions:
-            result = f"the same failure ({self.reproductions[0].group.title})"
-        elif others := self.other_failures:
-            result = f"a different failure ({others[0].group.title})"
-        elif self.outcome.reasons:
-            result = f"{self.outcome.verdict.value} ({self.outcome.reasons[0]})"
-        else:
-            result = self.outcome.verdict.value
-        return f"trial {self.number} ({self.schedule.description}): {result}"
+        return f"trial {self.number} ({self.schedule.description}): {self.result}"
 
 
-def keep_as_test(folder: RunFolder, trial: FinishedTrial, rate: object, caveat: str | None = None) -> None:
+def copy_as_run(trial: FinishedTrial, path: Path, kept_for: Sighting | None = None) -> None:
+    """Stores a copy of a trial as a run, in which `shrink` and `replay` look for the failure that it is `kept_for`.
+
+    Raises OSError, BadInput or StoreError."""
+    shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER, BUG_REPORT), dirs_exist_ok=True)
+    folder = RunFolder(path)
+    run = {key: value for key, value in folder.run().items() if key != REPRODUCES}
+    if kept_for:
+        run[REPRODUCES] = msgspec.to_builtins(Baseline(kept_for, fingerprint_of(run), trial.outcome.faults))
+    folder.save_run(run | {"command": replay_command(path), "name": folder.name})
+    check_run(folder)  # the verdict and the report contain the run's path
+
+
+def keep_as_test(
+    folder: RunFolder, trial: FinishedTrial, target: Target, rate: Rate, caveat: str | None = None
+) -> None:
     """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
     run, schedule = folder.run(), trial.schedule
-    head = [f"Reproduces: {trial.reproductions[0].group.title}. Trigger: {schedule.recipe}. It {rate}."]
+    sighting = target.narrowed_to(trial.reproductions[0].sighting)
+    tally = Tally(rate.failed, rate.runs)
+    baseline = msgspec.to_builtins(Baseline(sighting, fingerprint_of(run), trial.outcome.faults, tally))
+    head = [f"Reproduces: {sighting.title}. Trigger: {schedule.recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
     head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")
@@ -100,11 +129,13 @@ def keep_as_test(folder: RunFolder, trial: FinishedTrial, rate: object, caveat: 
     if schedule.script == Script():
         options.append(f"nemesis = {toml(NONE)}\n")
     # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
-    comment, _, tables = write_script(schedule.script, head=head).partition("\n\n")
+    comment, _, tables = write_with_repeats(schedule.script, head=head).partition("\n\n")
     nested_tables = f"\n{tables}".replace("\n[[", "\n[[schedule.")
+    nested_tables += f"\n[{REPRODUCES}]  # lets a run tell this failure from others, and a fix from luck\n"
+    nested_tables += "".join(f"{key} = {toml(value)}\n" for key, value in baseline.items())
     write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{schedule.recipe}: {rate}"}
-    folder.save_run(run | facts)
+    folder.save_run(run | facts | {REPRODUCES: baseline, "failure_rate": str(rate)})
     write_bug_report(folder, trial.reproductions[0].failure)
 
 

@@ -17,7 +17,7 @@ from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import reduce
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 
@@ -50,23 +50,31 @@ from raftstorm.harness.run.config.plugin_selection import (
 from raftstorm.harness.run.config.server_binary import read_program
 from raftstorm.harness.run.config.validation import check, check_cluster, check_faults, check_focus
 from raftstorm.harness.schedules import Bounds, Script, read_script
-from raftstorm.harness.toml_file import read_toml
+from raftstorm.harness.toml_file import TomlFile, read_toml
 from raftstorm.results.storage.masking import known_secrets
+
+REPRODUCES: Final = "reproduces"
+"""The table of a reproducer that says which failure it was made for. It is no option."""
 
 
 def load_file(path: str) -> dict[str, Any]:
     """Reads the options in a TOML file. Raises BadInput with a message that names the file."""
+    return read_experiment(path)[0]
+
+
+def read_experiment(path: str) -> tuple[dict[str, Any], TomlFile]:
+    """Like `load_file`, but also returns the whole file."""
     if path.endswith((".yml", ".yaml")):
         raise BadInput(f"{path} is not a TOML experiment: pass a compose file with --compose {path}.")
     file = read_toml("The experiment", path)
     try:
-        options = normalize(file.content)
+        options = normalize({key: value for key, value in file.content.items() if key != REPRODUCES})
         if isinstance(options.get("schedule"), dict):  # [[schedule.fault]] tables
             options["schedule"] = path
     except BadInput as error:
         raise BadInput(f"{file} is invalid: {error}") from error
     _decode(options, str(file))
-    return options
+    return options, file
 
 
 def normalize(options: Mapping[str, Any]) -> dict[str, Any]:

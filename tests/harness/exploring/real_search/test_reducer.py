@@ -12,6 +12,7 @@ from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.bugs import Reduction
 from raftstorm.harness.exploring.real_search import reduction
 from raftstorm.harness.exploring.real_search.reduction import Reducer
+from raftstorm.harness.exploring.real_shrink import trials
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.search import Rate
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial
@@ -63,7 +64,6 @@ def test_the_time_limit_of_a_reduction(budget_s, now_s, workloads, earlier, seco
     reducer = Reducer(None, None, None, BatchProgress(now_s=lambda: now_s, budget_s=budget_s), earlier)
     due = reducer.due(runs_with(*map(lost, workloads.split())), OVERHEAD_S)
     assert (due and round(due.seconds)) == seconds
-    assert due is None or due.target.failures == [due.occurrence.failure]
 
 
 def test_at_most_three_headings_share_the_time():
@@ -74,7 +74,7 @@ def test_at_most_three_headings_share_the_time():
 @pytest.fixture
 def shrinker(monkeypatch):
     """The mock of the shrinker's class. By default it finds no schedule."""
-    mock = Mock(return_value=SimpleNamespace(shrink=lambda: None, trials=[]))
+    mock = Mock(return_value=SimpleNamespace(shrink=lambda: None, trials=[], target=None))
     monkeypatch.setattr(reduction, "RealShrinker", mock)
     monkeypatch.setattr(reduction, "plan_trial", lambda trial: None)
     monkeypatch.setattr(reduction, "read_recording", lambda *_: Recording(faults=(), length_s=30))
@@ -95,22 +95,23 @@ def reduce(reducer, finding):
 
 
 @pytest.mark.parametrize(
-    ("finding", "needs_faults", "harsher_crashes", "trial_s"),
+    ("finding", "had_control", "harsher_crashes", "trial_s"),
     [
         (lost(), True, {"kill": "all"}, 18),
         (lost("queue", ("fault", "kill")), False, {}, 18),
-        (lost(after=("no fault",)), False, {}, 18),
+        (lost(after=("no fault",)), True, {}, 18),
         (crash(POWER), False, {}, 12),
-        (crash((*POWER, "kill"), cannot_restart=True), True, {"power": TORN_ON_ONE}, 12),
+        (crash((*POWER, "kill"), cannot_restart=True), False, {"power": TORN_ON_ONE}, 12),
     ],
 )
 def test_what_the_shrinker_may_try_after_one_reduction_in_the_set_workload(
-    reducer, shrinker, finding, needs_faults, harsher_crashes, trial_s
+    reducer, shrinker, finding, had_control, harsher_crashes, trial_s
 ):
     reducer.reductions.append(TRIED)
     reduce(reducer, finding)
-    recording = Recording(faults=(), length_s=30, needs_faults=needs_faults, harsher_crashes=harsher_crashes)
+    recording = Recording(faults=(), length_s=30, settings=[], harsher_crashes=harsher_crashes)
     assert (shrinker.call_args.args[3], shrinker.call_args.kwargs["trial_s"]) == (recording, trial_s)
+    assert shrinker.call_args.kwargs["runs_control"] is not had_control
 
 
 def test_no_torn_write_is_tried_if_the_run_struck_at_a_crash_point(reducer, shrinker, monkeypatch):
@@ -170,7 +171,7 @@ def test_the_first_trial_with_a_new_symptom_or_a_new_known_class_becomes_a_run(
     trial.save_run({"name": "trial"})
     shrinker.return_value.trials = [FinishedTrial(each.number, None, trial.path, each, []) for each in shown]
     checked, lines = [], []
-    monkeypatch.setattr(reduction, "check_run", lambda folder: checked.append(folder.run()["name"]))
+    monkeypatch.setattr(trials, "check_run", lambda folder: checked.append(folder.run()["name"]))
     reducer.progress.echo = lines.append
     runs = reduce(reducer, lost())
     assert [(run.number, *run.findings) for run in runs] == [(10, new_class), (11, new_symptom)]

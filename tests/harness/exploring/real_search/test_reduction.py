@@ -115,8 +115,10 @@ class Search(Reducer):
 
     def _read(self, occurrence, template):
         episodes = [each._replace(took_s=each.length_s + 1) for each in split_episodes(self.scripts[template.number])]
+        if not episodes:
+            return Recording(faults=(), length_s=30)
         suspect = episodes[occurrence.finding.episode or 0].faults[0].note
-        return Recording(faults=(), length_s=30, episodes=episodes, related_ids=[suspect])
+        return Recording(faults=(), length_s=30, episodes=episodes, related_ids=[suspect], needs_faults=True)
 
 
 def hiding(outcomes):
@@ -311,7 +313,7 @@ def test_two_crashes_after_one_episode_are_reduced_once(tmp_path):
     assert (len(search.reductions), [len(entry.evidence) for entry in search.entries]) == (1, [2])
 
 
-def test_a_failed_restart_gets_a_schedule_although_its_error_is_different_each_time(tmp_path):
+def test_a_failed_restart_with_another_error_is_listed_but_never_substituted(tmp_path):
     errors = count()
 
     class Torn(Search):
@@ -323,4 +325,5 @@ def test_a_failed_restart_gets_a_schedule_although_its_error_is_different_each_t
             return super().with_failures(outcome, trial)
 
     search = Torn(tmp_path / "search", [], minutes=45)
-    assert search.reductions[0].schedule.failed == search.reductions[0].schedule.runs >= 2
+    assert {each.schedule for each in search.reductions} == {None}
+    assert len(search.entries) > search.reductions[0].trials > 0

@@ -23,14 +23,12 @@ from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.exploring.real_shrink import timeline_search
 from raftstorm.harness.exploring.real_shrink.recorded_faults import _with_tiers
-from raftstorm.harness.exploring.real_shrink.recording import is_same_failure
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.provenance import describe_run
 from raftstorm.harness.schedules import ScriptedFault, write_script
-from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.storage.store import RunFolder
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_shrink import forgetful
@@ -72,7 +70,7 @@ class FakeCluster:
         self.plans = []
         self.before_run = lambda: None
 
-    def execute(self, plan, folder, progress, display):
+    def execute(self, plan, folder, progress, display, **_):
         self.before_run()
         self.plans.append(plan)
         faults, end = plan.script.faults if plan.script else (), round(plan.experiment.time_limit * 1e9)
@@ -148,6 +146,23 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
         "schedule": result["experiment"],
     }
     assert command("replay", "it-small", "--system=system.py", "--plugin=mine.py:MINE") == 1
+    assert re.findall(r"It has occurred in (\d of \d)", capsys.readouterr().out) == ["6 of 6", "7 of 7"]
+    assert "with --workload set" in err
+
+
+@pytest.mark.heavy
+def test_a_replay_measures_the_recorded_settings_once_and_then_confirms_the_fix(cluster, capsys, monkeypatch):
+    def conclusively(*arguments, **options):  # the fake has too few operations to pass
+        verdict, _ = cluster.execute(*arguments, **options)
+        return verdict | {"checkers": []}, False
+
+    monkeypatch.setattr(dispatch, "execute", conclusively)
+    command("replay", "latest", "--param=bug=false")
+    out = capsys.readouterr().out
+    assert "1 run without it may be luck: it occurred in 3 of 3 runs before" in out
+    command(*shlex.split(out.partition("To find out: raftstorm ")[2]))
+    assert "3 of 3 runs before a change of a setting, and in 0 of 2 runs since" in capsys.readouterr().out
+    assert [plan.experiment.param[0] for plan in cluster.plans] == ["bug=false", *["bug=true"] * 3, "bug=false"]
 
 
 @pytest.fixture
@@ -231,19 +246,6 @@ def test_refusals(cluster, capsys, monkeypatch):
     assert command(*SHRINK) == 3
     assert "has no verdict" in capsys.readouterr().err
     assert (cluster.plans, stored()) == ([], ["it"])
-
-
-@pytest.mark.parametrize(
-    ("symptom", "same"),
-    [
-        (Failure("s", "set", "set-full", "lost"), True),
-        (Failure("s", "set", "set-full", "stale"), True),
-        (Failure("s", "queue", "queue", "lost"), False),
-        (Failure("s", "set", "set-full", "lost", pattern="lost"), False),
-    ],
-)
-def test_only_the_same_failure_counts(symptom, same):
-    assert is_same_failure(symptom, Failure("s", "set", "set-full", "lost")) is same
 
 
 @pytest.mark.heavy

@@ -7,14 +7,16 @@ import pytest
 
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import History
+from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.real_shrink.episodes import play, split_episodes
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.schedules import Script, ScriptedFault
+from raftstorm.harness.schedules import Bounds, Script, ScriptedFault, read_script
 from raftstorm.harness.schedules.observed_conditions import with_observed_conditions
 from raftstorm.harness.schedules.timeline import TimedCommand
+from raftstorm.harness.schedules.writing import write_with_repeats
 from tests.harness.exploring.real_shrink.test_search import BOTH, Cluster, unknown
 from tests.harness.exploring.test_bugs import finding, outcome
 
@@ -31,7 +33,7 @@ DENSE = Script(tuple(fault(kind, number, number + 0.5) for number, kind in enume
 def test_a_label_begins_an_episode_and_otherwise_overlaps_do():
     faults = [fault("kill", 1, 3, "follower-2"), fault("pause", 2, 4), fault("kill", 5, 6, "follower-1")]
     kinds = [each.kind for each in split_episodes(Script(tuple(faults)))]
-    assert kinds == ["kill follower and pause leader", "kill follower"]
+    assert kinds == ["kill 1 follower and pause the leader", "kill 1 follower"]
     [episode] = split_episodes(Script((replace(faults[0], episode="all three"), *faults[1:])))
     script, _ = play([episode] * 2)
     assert [(each.kind, len(each.faults)) for each in split_episodes(script)] == [("all three", 3)] * 2
@@ -56,7 +58,7 @@ def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, 
     assert shrunk.schedule.script.kinds == tuple(needed)
     assert (shrunk.rate.runs, shrunk.rate.failed >= 4) == (5, True)
     assert behavior(shrunk.schedule) > 0.6
-    assert chance < 1 or shrunk.schedule.recipe == "c leader, 3 times"
+    assert chance < 1 or shrunk.schedule.recipe == "c the leader, once"
 
 
 def test_a_recorded_fault_keeps_the_conditions_of_its_schedule():
@@ -68,9 +70,13 @@ def test_a_recorded_fault_keeps_the_conditions_of_its_schedule():
     ("variant", "exact", "kind"),
     [
         ("leader", None, "any leader"),
-        (None, {"nodes": ["n1", "n2", "follower-2"]}, "any n* follower"),
-        (None, {"groups": [["leader", "follower-1"], ["follower-2"]]}, "any leader+follower follower"),
-        (None, {"links": [["leader", "follower-1"], ["leader", "follower-2"]]}, "any leader->follower"),
+        (None, {"nodes": ["n1", "n2", "follower-2"]}, "any 2 nodes and 1 follower"),
+        (None, {"groups": [["leader", "follower-1"], ["follower-2"]]}, "any the leader and 1 follower from 1 follower"),
+        (
+            None,
+            {"links": [["leader", "follower-1"], ["leader", "follower-2"]]},
+            "any on the links from the leader to 2 followers",
+        ),
         (None, {"links": [["n1", "n2"]], "delay_s": 0.1}, "slow links"),
         (None, {"steps": [{"on": "elected", "do": "kill"}] * 2}, "kill on elected"),
     ],
@@ -82,12 +88,12 @@ def test_an_episode_without_a_label_is_named_after_what_it_does_to_whom(variant,
 @pytest.mark.parametrize(
     ("faults", "expected"),
     [
-        ([(0, 9, ""), (1, 2, "x"), (3, 4, "y")], [("x", 1), ("y", 1), ("a leader throughout", 1)]),
-        ([(0, 3, ""), (1, 2, "x"), (3, 4, "y")], [("a leader", 1), ("x", 1), ("y", 1)]),
+        ([(0, 9, ""), (1, 2, "x"), (3, 4, "y")], [("x", 1), ("y", 1), ("a the leader throughout", 1)]),
+        ([(0, 3, ""), (1, 2, "x"), (3, 4, "y")], [("a the leader", 1), ("x", 1), ("y", 1)]),
         ([(0, 9, "x"), (1, 2, "y")], [("x", 1), ("y", 1)]),
         ([(0, 1, "x"), (2, 9, ""), (3, 4, "y")], [("x", 2), ("y", 1)]),
         ([(0, 99, "x"), (1, 98, ""), *[(n, n + 1, "") for n in range(2, 8)]], [("x", 8)]),
-        ([(0, 9, ""), (1, 2, ""), (3, 4, "")], [("a leader", 3)]),
+        ([(0, 9, ""), (1, 2, ""), (3, 4, "")], [("a the leader", 3)]),
     ],
 )
 def test_with_labels_only_a_fault_that_precedes_and_outlasts_them_all_is_a_background(faults, expected):
@@ -123,25 +129,27 @@ def test_a_failure_that_needs_no_fault_is_found_at_once_and_one_that_is_gone_has
     assert (shrunk.schedule.recipe, len(trials)) == ("no fault", 6)
     shrunk, trials = shrink(lambda counts, _: False)
     assert shrunk is None
-    assert ["".join(each.script.kinds) for each in trials] == ["", "c", "ac", *["c", "ac", "abcd", "abcdefgh"] * 2]
-    assert [each.time_limit_s for each in trials if each.script.kinds == ("c",)] == [26, 51, 101]
+    assert ["".join(each.script.kinds) for each in trials] == ["", "c", "c", "ac", *["c", "ac", "abcd", "abcdefgh"] * 2]
+    assert [each.time_limit_s for each in trials if each.script.kinds == ("c",)] == [2, 26, 51, 101]
 
 
-@pytest.mark.parametrize(("needed", "short_enough_s", "repeats"), [(1, 0, 3), (5, 0, 7), (1, 30, 25), (90, 0, 100)])
+@pytest.mark.parametrize(("needed", "short_enough_s", "repeats"), [(2, 0, 3), (5, 0, 7), (2, 30, 25), (90, 0, 100)])
 def test_the_repetitions_are_reduced_for_as_long_as_the_failure_stays(needed, short_enough_s, repeats):
     shrunk, _ = shrink(lambda counts, _: counts["c"] >= needed, short_enough_s=short_enough_s)
-    assert shrunk.schedule.recipe == f"c leader, {repeats} times"
+    assert shrunk.schedule.recipe == f"c the leader, {repeats} times"
 
 
 def test_an_unreliable_schedule_gets_more_repetitions():
     first = iter([True])
-    shrunk, _ = shrink(lambda counts, _: counts["c"] and (next(first, False) or counts["c"] >= 100), short_enough_s=30)
-    assert (shrunk.schedule.recipe, shrunk.rate.failed) == ("c leader, 100 times", 5)
+    shrunk, _ = shrink(
+        lambda counts, _: counts["c"] > 1 and (next(first, False) or counts["c"] >= 100), short_enough_s=30
+    )
+    assert (shrunk.schedule.recipe, shrunk.rate.failed) == ("c the leader, 100 times", 5)
 
 
 def test_of_several_episodes_of_a_kind_one_remains():
     shrunk, _ = shrink(lambda counts, _: counts["g"] and counts["h"])
-    assert shrunk.schedule.recipe == "g leader, 3 times; h leader, 3 times"
+    assert shrunk.schedule.recipe == "g the leader, 3 times; h the leader, 3 times"
 
 
 @pytest.mark.parametrize("is_needed", [True, False])
@@ -161,7 +169,8 @@ def test_a_background_and_a_setting_stay_only_if_they_are_needed(is_needed):
 def test_the_first_guess_has_only_the_failing_workload():
     workload = Setting("workload", "--workload set", "set")
     recording = replace(RECORDING, settings=[workload, Setting("rate", "--rate 9")])
-    _, (_, focused, alone, *_) = shrink(lambda counts, _: False, recording)
+    _, (_, once, focused, alone, *_) = shrink(lambda counts, _: False, recording)
+    assert (once.recipe, once.removed) == ("c the leader, once", {workload})
     assert (focused.recipe, focused.removed, alone.removed) == (alone.recipe, {workload}, set())
 
 
@@ -237,7 +246,44 @@ def test_of_two_guesses_that_fail_together_the_one_without_a_second_bug_is_taken
 
 def test_an_episode_of_several_faults_may_be_played_only_once():
     recording = replace(lagging("f3"), episodes=[lagging().episodes[0]._replace(took_s=3)])
-    assert shrink(lambda counts, _: counts["clock"], recording)[0].schedule.recipe == "lag, then lead, once"
+    assert shrink(lambda counts, _: len(counts) == 3, recording)[0].schedule.recipe == "lag, then lead, once"
+
+
+def test_an_episode_loses_the_kinds_of_fault_that_it_does_not_need():
+    shrunk, _ = shrink(lambda counts, _: counts["clock"] and counts["partition"], lagging("f3"))
+    assert (shrunk.schedule.script.kinds, shrunk.schedule.script.faults[0].begin_when) == (
+        ("clock", "partition"),
+        READY,
+    )
+
+
+@pytest.mark.parametrize("times", [1, 2, 7])
+def test_a_file_gives_a_count_for_a_repeated_episode(tmp_path, times):
+    faults = (fault("pause", 0, 60, "n3"), fault("kill", 2.1, 3, episode="x"), fault("pause", 3.3, 4.07))
+    loads = (TimedCommand(1.7, Load(0)), TimedCommand(4.3, Load(50)))
+    episode, background = split_episodes(Script(faults, timed_commands=loads))
+    script, length_s = play([*[episode] * times, background])
+    file = tmp_path / "schedule.toml"
+    file.write_text(write_with_repeats(script))
+    assert (file.read_text().count("[[fault]]"), file.read_text().count("[[load]]")) == (3, 2)
+    assert read_script(str(file), Bounds(("n1", "n2", "n3"), length_s)) == script
+
+
+@pytest.mark.parametrize(
+    ("table", "error"),
+    [
+        ("at = 0, for = 4, times = 0", "2 or more"),
+        ("at = 0, for = 4, times = 9", "ends at 35 s"),
+        ("at = 0, for = 4, times = 999999999", "more than"),
+        ("at = 5, for = 4, times = 2", "begins in its period"),
+        ("at = 1, for = 1, times = 2", "n1 is held"),
+    ],
+)
+def test_a_bad_repetition_is_refused(tmp_path, table, error):
+    file = tmp_path / "schedule.toml"
+    file.write_text(f'repeat = [{{{table}}}]\n[[fault]]\nat = 1\nfor = 2\nkind = "kill"\nnodes = ["n1"]')
+    with pytest.raises(BadInput, match=error):
+        read_script(str(file), Bounds(("n1",), 20))
 
 
 @pytest.mark.parametrize("runs", [2, 5])
@@ -249,26 +295,26 @@ def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_tim
     short = []
 
     def behavior(schedule):
-        if 0 < len(schedule.script.faults) < 10:
+        if 1 < len(schedule.script.faults) < 10:
             short.append(schedule)
             if len(short) == 3:
                 cluster.progress.budget_s = 0
-        return bool(schedule.script.faults) and len(short) < 3
+        return len(schedule.script.faults) > 1 and len(short) < 3
 
     cluster = Cluster(behavior, replace(RECORDING, related_ids=["f11-1"]))
     shrunk = cluster.shrinker.shrink()
-    assert (len(short), shrunk.schedule.recipe) == (3, "c leader, 25 times")
+    assert (len(short), shrunk.schedule.recipe) == (3, "c the leader, 25 times")
 
 
 @pytest.mark.parametrize(("first", "recipe"), [(0, "once"), (1, "4 times"), (4, "11 times"), (20, "25 times")])
-@pytest.mark.parametrize("budget_s", [45, 3600], ids=["one trial", "measured"])
+@pytest.mark.parametrize("budget_s", [62, 3600], ids=["two guesses", "measured"])
 def test_a_schedule_is_cut_to_what_its_rate_needs(first, recipe, budget_s):
     failed = outcome(0, [finding("lost", "cut", episode=first)])
     recording = replace(RECORDING, needs_faults=True)
     shrunk, _ = shrink(
         lambda counts, _: counts["c"] > first and failed, recording, budget_s=budget_s, short_enough_s=60
     )
-    assert shrunk.schedule.recipe == shrunk.example.schedule.recipe == f"c leader, {recipe}"
+    assert shrunk.schedule.recipe == shrunk.example.schedule.recipe == f"c the leader, {recipe}"
 
 
 @pytest.mark.parametrize("disk_ids", [{"f3", ""}, {"f3"}])

@@ -33,7 +33,8 @@ from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from raftstorm.harness.schedules.timeline import TimedCommand
-from tests.harness.exploring.test_bugs import finding, outcome, reduced, runs
+from raftstorm.results.analysis.same_failure import Sighting
+from tests.harness.exploring.test_bugs import finding, outcome, runs
 
 STARTUP_S = 15
 
@@ -62,7 +63,7 @@ def longest_s(schedule):
 
 LOST = outcome(0, [finding("lost", "cut")])
 CRASH, BOTH = runs("crash/cut", "lost/cut crash/cut")
-TARGET, VALID, STOPPED = Target([finding("lost").failure]), Outcome(seed=1, verdict=Verdict.VALID), object()
+TARGET, VALID, STOPPED = Target(Sighting(finding("lost").failure)), Outcome(seed=1, verdict=Verdict.VALID), object()
 
 
 def unknown(reason="too few writes", error=None):
@@ -72,7 +73,7 @@ def unknown(reason="too few writes", error=None):
 class Cluster:
     """Stands in for the workers. `behavior` maps a schedule to the probability of the failure, or to an outcome."""
 
-    def __init__(self, behavior, recording=RUN, *, seed=0, budget_s=3600, jobs=1, **options):
+    def __init__(self, behavior, recording=RUN, *, seed=0, budget_s=3600, jobs=1, target=TARGET, **options):
         self.behavior, self.rng, self.now_s, self.trials, self.jobs = behavior, Random(seed), 0, [], jobs
         self.progress, self.batches, self.aborted = (
             BatchProgress(now_s=lambda: self.now_s, budget_s=budget_s),
@@ -87,7 +88,7 @@ class Cluster:
                 return super()._plan_trial(number, schedule)
 
         template = RealTrial(Experiment(), {}, 0, {}, Script())
-        self.shrinker = Shrinker(self, template, Path(), recording, TARGET, self.progress, **options)
+        self.shrinker = Shrinker(self, template, Path(), recording, target, self.progress, **options)
 
     def run(self, trials, tick):
         self.batches.append(len(trials))
@@ -105,7 +106,7 @@ class Cluster:
         self.aborted = abort
 
 
-def test_the_whole_run_comes_first_and_then_the_suspect():
+def test_without_a_related_fault_the_whole_run_comes_first_and_then_the_suspect():
     cluster = Cluster(lambda schedule: needs("h")(schedule) * (longest_s(schedule) > 2))
     shrunk = cluster.shrinker.shrink()
     assert len(cluster.trials[0][1].script.faults) == 12
@@ -242,7 +243,10 @@ def test_a_failure_that_never_recurs_has_no_result():
 )
 def test_the_first_guess(changes, first):
     recording = replace(RUN, **changes)
-    assert schedule_of(TimelineCandidates(recording).guesses()[1], recording).script.kinds == first
+    assert (
+        schedule_of(TimelineCandidates(recording).guesses()[0 if recording.related_ids else 1], recording).script.kinds
+        == first
+    )
 
 
 def test_compression_keeps_overlaps_and_load_changes():
@@ -369,8 +373,8 @@ def test_the_failing_workload_the_schedule_and_the_read_mode_are_no_settings(wor
     [
         (VALID, "valid"),
         (unknown(), "unknown (too few writes)"),
-        (BOTH, "the same failure (lost)"),
-        (CRASH, "a different failure (crash: nil map)"),
+        (BOTH, "the same failure (lost, after a network or process fault)"),
+        (CRASH, "another failure (crash: nil map, after a network or process fault)"),
     ],
 )
 def test_a_trial_is_reported_with_its_outcome(result, text):
@@ -391,32 +395,11 @@ def test_a_schedule_names_its_faults_and_episodes_get_time_for_their_waits(has_e
     )
 
 
-@pytest.mark.parametrize(
-    ("wanted", "trigger", "shown", "counts"),
-    [
-        ("lost", "power failure", "lost/power", True),
-        ("lost", "power failure", "lost/mixed", True),
-        ("lost", "power failure", "lost/none", True),
-        ("lost", "power failure", "lost/cut", False),
-        ("lost", "unknown trigger", "lost/cut", True),
-        ("lost", "unknown trigger", "stale/cut", False),
-        ("vague", "unknown trigger", "lost/cut", True),
-        ("high", "unknown trigger", "low/cut", True),
-        ("crash", "unknown trigger", "panic/cut", False),
-        ("lost", "unknown trigger", "vague/cut", False),
-    ],
-)
-def test_a_trial_counts_with_a_like_symptom_in_the_same_class_unless_another_schedule_has_it(
-    wanted, trigger, shown, counts
-):
-    target = Target([finding(wanted).failure], trigger, known=[reduced("vague", "cut").schedule])
-    assert bool(target.reproductions(*runs(shown))) is counts
-
-
-def test_any_failed_restart_reproduces_another_and_only_a_deleted_value_a_deleted_value():
-    dead, stale = finding("dead", "power"), finding("stale", "cut")
-    assert Target([dead.failure]).reproductions(outcome(0, [msgspec.structs.replace(dead, site="bad checksum")]))
-    assert not Target([msgspec.structs.replace(stale, kind=DELETED_VALUE).failure]).reproductions(outcome(0, [stale]))
+def test_a_stale_read_does_not_reproduce_a_deleted_value():
+    stale = finding("stale", "cut")
+    deleted = msgspec.structs.replace(stale, kind=DELETED_VALUE)
+    target = Target(Sighting(deleted.failure))
+    assert [len(target.reproductions(outcome(0, each))) for each in ([stale], [stale, deleted])] == [0, 1]
 
 
 def test_a_reproducer_keeps_the_options_for_which_a_system_has_its_own_defaults():

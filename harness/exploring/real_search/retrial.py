@@ -1,0 +1,139 @@
+"""Begins a search with the reproducers of the last search of the same test.
+
+Only their schedules and plain options are taken over. The code is always today's, so the last search needs no trust.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from itertools import count
+from shutil import rmtree
+from typing import Any, Final
+
+import msgspec
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.execution.replay.planning import stored_schedule
+from raftstorm.harness.exploring.bug_entries import bug_entries
+from raftstorm.harness.exploring.bugs import Reduction
+from raftstorm.harness.exploring.real_search.reduction import FOLDER, SESSION_SHARE
+from raftstorm.harness.exploring.real_search.space import SearchSpace
+from raftstorm.harness.exploring.real_search.trials import RealTrials
+from raftstorm.harness.exploring.real_search.worker import RealTrial
+from raftstorm.harness.exploring.real_shrink.candidate import Schedule
+from raftstorm.harness.exploring.real_shrink.settings import settings_of
+from raftstorm.harness.exploring.real_shrink.trials import (
+    NOT_IN_REPRODUCER,
+    FinishedTrial,
+    Rate,
+    Target,
+    copy_as_run,
+    keep_as_test,
+)
+from raftstorm.harness.exploring.search_store import EarlierBug, SearchStore, list_searches, open_search
+from raftstorm.harness.run.checking.missing_files import parse_metadata
+from raftstorm.harness.run.checking.stored_run import parse_options
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.schedules import Script
+from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.nightly.journal_entry import ShortSchedule
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.replay_command import explicit_options
+from raftstorm.results.storage.store import RunFolder
+
+MAX_RUNS: Final = 3
+FIRST_NUMBER: Final = 1001
+"""The number of the first such run. The low numbers decide what the search's own first runs do."""
+_SAME_TEST: Final = ("system", "compose", "compose-override", "inventory", "cluster", "workload", "nemesis", "nodes")
+
+
+def last_search(store: SearchStore) -> SearchStore | None:
+    """Returns the latest other search in the same directory that had the same system, workloads and faults."""
+    for folder in list_searches(store.folder.parent):
+        with suppress(BadInput):
+            other = open_search(folder)
+            tests = {msgspec.json.encode([*map(each.settings.options.get, _SAME_TEST)]) for each in (store, other)}
+            if folder != store.folder and other.settings.real and len(tests) == 1 and any(other.journal.read()):
+                return other
+    return None
+
+
+@dataclass
+class Retrial:
+    space: SearchSpace
+    store: SearchStore
+    trials: RealTrials
+    progress: BatchProgress
+
+    def __post_init__(self) -> None:
+        self._numbers = count(FIRST_NUMBER)
+
+    def run(self, last: SearchStore) -> None:
+        """Records the bugs of the last search, and tries their reproducers. Failing runs become runs of this search."""
+        for bug in bug_entries(last, [*last.journal.read()]):
+            after = bug.schedule.circumstances if bug.schedule else (bug.group.primary.trigger,)
+            if matching_pattern(bug.group.primary, bug.group.text, self.space.plan.experiment.expected, after):
+                continue
+            passed = 0
+            if bug.schedule and (path := last.kept_run(bug.reduced_run)):
+                try:
+                    passed = self._retry(bug.schedule, self._template(RunFolder(path)))
+                except (BadInput, StoreError, OSError) as error:
+                    self.progress.echo(f"the reproducer in {path} cannot be tried: {error}")
+            with self.store.earlier_bugs as journal:
+                journal.append(EarlierBug(last.folder.name, bug.sightings, passed))
+
+    def _template(self, folder: RunFolder) -> RealTrial:
+        run = folder.run()
+        recorded = parse_options(run)
+        script = stored_schedule(folder, recorded, parse_metadata(run)) if recorded.schedule else Script()
+        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=recorded.seed)
+        return RealTrial(experiment, self.space.options, 0, self._choices(recorded), script)
+
+    def _choices(self, recorded: Experiment) -> dict[str, Any]:
+        """Returns what the last search chose. What the user gives today wins, since it may be the fix."""
+        options, defaults = recorded.stored_options(), Experiment().stored_options()
+        left_out = {*NOT_IN_REPRODUCER, *explicit_options(options), *self.space.options, "bug", "seed"}
+        choices = {key: value for key, value in options.items() if key not in left_out and value != defaults[key]}
+        given = {each.partition("=")[0] for each in self.space.options.get("param", ())}
+        tuning = {each.item for each in settings_of(recorded, self.space.plan.system, "")}
+        choices["param"] = [each for each in recorded.param if each in tuning and each.partition("=")[0] not in given]
+        choices["workload"] = [each for each in recorded.workload if each in self.space.plan.experiment.workload]
+        return choices | {"time-limit": recorded.time_limit, "nodes": recorded.nodes}
+
+    def _retry(self, short: ShortSchedule, template: RealTrial) -> int:
+        """Runs a reproducer until it shows its failure. Returns the number of conclusive runs that did not."""
+        target, passed = Target(short.target), 0
+        schedule = Schedule(
+            template.script, template.choices["time-limit"], bool(template.choices.get("final-restart"))
+        )
+        for _ in range(MAX_RUNS):
+            if self.progress.interrupted() or self.progress.now_s() > SESSION_SHARE * self.progress.budget_s:
+                break
+            number = next(self._numbers)
+            path = self.store.folder / FOLDER / "earlier" / f"trial-{number}"
+            for _, outcome in list(
+                self.trials.run([replace(template, number=number, path=path)], self.progress.refresh)
+            ):
+                trial = FinishedTrial(number, schedule, path, outcome, target.reproductions(outcome))
+                self.progress.echo(f"the last search's reproducer for {short.target.title}: {trial.result}")
+                if outcome.verdict is Verdict.INVALID:
+                    copy_as_run(trial, self.store.run_path(outcome))
+                    with self.store.journal as journal:
+                        journal.append(outcome)
+                if trial.reproductions:
+                    self._keep(trial, msgspec.structs.replace(short, failed=1, runs=passed + 1))
+                    return passed
+                passed += not outcome.reasons
+            rmtree(path, ignore_errors=True)
+        return passed
+
+    def _keep(self, trial: FinishedTrial, short: ShortSchedule) -> None:
+        """Records a reproducer that still fails as a reduction, so that the search spends no time on it again."""
+        keep_as_test(RunFolder(trial.path), trial, Target(short.target), Rate(short.failed, short.runs))
+        run = str(trial.path.relative_to(self.store.folder))
+        with self.store.reductions as journal:
+            journal.append(Reduction(source=trial.number, failure=short.failure, schedule=short, run=run))

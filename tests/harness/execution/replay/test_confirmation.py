@@ -1,0 +1,77 @@
+"""The three answers after a change, and what counts as a change."""
+
+import pytest
+from msgspec.structs import replace
+
+from raftstorm.harness.backends.source_digest import digest_of_files
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, Tally, answer, stored_baseline
+from raftstorm.harness.run.fingerprint import Fingerprint
+from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
+from tests.results.test_same_failure import sighting
+
+LOST = sighting("lost/power")
+OLD = Fingerprint(test="t", built="a", sources="a")
+FIXED = replace(OLD, built="b", sources="b")
+PASS = Attempt(FIXED, [], {"power": 1})
+FAIL = replace(PASS, sightings=[LOST])
+
+
+@pytest.mark.parametrize(
+    ("rate", "attempts", "earlier", "text", "needed"),
+    [
+        ((5, 5), [PASS] * 3, [], "Gone: it It occurred in 5 of 5 runs before a change of the build, and in 0 of 3", 0),
+        ((5, 5), [PASS], [PASS] * 2, "Gone", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("stale/power")])] * 3, [], "Gone", 0),
+        ((0, 0), [PASS] * 3, [replace(FAIL, fingerprint=OLD)] * 5, "Gone", 0),
+        ((5, 5), [PASS, FAIL], [], "Still fails: it It has occurred in 1 of 2 runs", 0),
+        ((5, 5), [PASS] * 9, [FAIL], "Still fails", 0),
+        ((5, 5), [replace(FAIL, fingerprint=OLD)], [], "Reproduced", 0),
+        ((5, 5), [PASS], [], "1 run without it may be luck", 1),
+        ((5, 5), [replace(PASS, fingerprint=OLD)] * 99, [], "no change", 0),
+        ((5, 5), [replace(PASS, fingerprint=replace(OLD, built="again"))] * 9, [], "no change", 0),
+        ((5, 5), [replace(PASS, fingerprint=replace(OLD, sources="with a README"))] * 9, [], "no change", 0),
+        ((5, 5), [replace(PASS, fingerprint=replace(FIXED, test="shorter"))] * 9, [], "is unknown", 0),
+        ((5, 5), [replace(PASS, faults={})] * 9, [], "only 0 of 1 power fault took effect", 0),
+        ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
+        ((0, 5), [PASS] * 99, [], "shrink the run", 0),
+    ],
+)
+def test_the_answer(rate, attempts, earlier, text, needed):
+    result = answer(Baseline(LOST, OLD, {"power": 1}, Tally(*rate)), attempts, earlier)
+    assert text in " ".join(result.describe("it").split())
+    assert result.runs_needed == needed
+
+
+@pytest.mark.parametrize(
+    ("name", "counts"),
+    [
+        ("src/main.go", True),
+        ("results/table.go", True),
+        ("Dockerfile", True),
+        ("results/runs/index.sqlite", False),
+        ("elsewhere/it/run.json", False),
+        (".git/index", False),
+        ("docs/a.md", False),
+        ("output.log", False),
+    ],
+)
+def test_only_sources_change_a_build_context(tmp_path, name, counts):
+    (tmp_path / ".dockerignore").write_text("docs\nDockerfile\n")
+    before = digest_of_files(tmp_path, is_build_context=True)
+    (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+    (tmp_path / name).write_text("new")
+    assert (digest_of_files(tmp_path, is_build_context=True) != before) is counts
+
+
+def test_only_images_that_this_user_has_run_are_run_again(monkeypatch, tmp_path):
+    run = {"images": {"db": {"id": "a"}}, "tested": {IMAGES_SIGNATURE: sign_images({"db": "a"})}}
+    assert trusted_images(run) == {"db": "a"}
+    assert trusted_images(run | {"images": {"db": {"id": "b"}}}) == {}
+    monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
+    assert trusted_images(run) == {}
+
+
+def test_a_damaged_table_is_refused():
+    with pytest.raises(BadInput, match="`reproduces` in it is invalid"):
+        stored_baseline({"reproduces": {"rate": {"failed": 2, "runs": 1}}}, "it")

@@ -1,0 +1,93 @@
+"""Shrinks and confirms fixes on generated systems with two independent bugs. The system itself is the oracle."""
+
+from collections import Counter
+from dataclasses import replace
+from random import Random
+from typing import NamedTuple
+
+import pytest
+
+from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, Conclusion, Tally, answer
+from raftstorm.harness.exploring.bugs import occurrences_in
+from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.exploring.real_shrink.trials import Target
+from raftstorm.harness.run.fingerprint import Fingerprint
+from tests.harness.exploring.real_shrink.test_search import RUN, VALID, Cluster, longest_s, needs, recorded
+from tests.harness.exploring.test_bugs import finding, outcome
+from tests.results.test_same_failure import sighting
+
+CLASSES = {"cut": "mild", "kill": "mild", "power": "power", "disk": "disk"}
+HARMS = {"lost": "lost", "gone": "lost", "stale": "stale", "stuck": "outage", "crash": "one site", "panic": "another"}
+OLD, NEW = Fingerprint(test="t", program="old"), Fingerprint(test="t", program="new")
+
+
+class Bug(NamedTuple):
+    symptom: str
+    fault: str
+    chance: float
+
+
+def run(bugs, schedule, rng):
+    hits = [
+        bug for bug in bugs for each in schedule.script.faults if each.kind == bug.fault and rng.random() < bug.chance
+    ]
+    symptoms = dict.fromkeys(bug.symptom for bug in hits)
+    findings = [finding(name, *sorted({bug.fault for bug in hits if bug.symptom == name})) for name in symptoms]
+    return outcome(0, findings) if hits else VALID
+
+
+def confirm(bugs, schedule, baseline, build, rng):
+    """Follows the printed advice until there is none."""
+    attempts, needed = [], 1
+    while needed:
+        shown = [occurrences_in([run(bugs, schedule, rng)]) for _ in range(needed)]
+        new = [Attempt(build, [each.sighting for each in occurrences], {}) for occurrences in shown]
+        result = answer(baseline, new, attempts)
+        attempts, needed = attempts + new, result.runs_needed
+    return result.conclusion
+
+
+def conclusions(seed):
+    rng = Random(seed)
+    while True:
+        mine, other = (Bug(rng.choice([*HARMS]), rng.choice([*CLASSES]), rng.choice([1, 0.7, 0.3])) for _ in "ab")
+        if (HARMS[mine.symptom], CLASSES[mine.fault]) != (HARMS[other.symptom], CLASSES[other.fault]):
+            break
+    faults = [recorded(kind, 2 + 4 * at, 4 + 4 * at) for at, kind in enumerate(rng.sample([*CLASSES] * 2, 8))]
+    related = rng.sample([mine.fault, other.fault], 2)  # the likeliest fault may be that of the other bug
+    recording = Recording(faults=faults, length_s=36, related_ids=related, needs_faults=True)
+    target = sighting(f"{mine.symptom}/{mine.fault}")
+    cluster = Cluster(lambda each: run([mine, other], each, rng), recording, budget_s=900, target=Target(target))
+    if shrunk := cluster.shrinker.shrink():
+        assert mine.fault in shrunk.schedule.script.kinds
+        baseline = Baseline(target, OLD, {}, Tally(*shrunk.rate[:2]))
+        changes = {"none": ([mine, other], OLD), "the other bug": ([mine], NEW), "this bug": ([other], NEW)}
+        for name, (bugs, build) in changes.items():
+            yield name, confirm(bugs, shrunk.schedule, baseline, build, rng)
+
+
+@pytest.mark.parametrize(
+    "systems", [pytest.param(60, marks=pytest.mark.heavy), pytest.param(2000, marks=pytest.mark.slow)]
+)
+def test_a_reproducer_keeps_its_bug_and_only_its_fix_is_confirmed(systems):
+    counts = Counter(each for seed in range(systems) for each in conclusions(seed))
+    assert counts["none", Conclusion.GONE] == counts["this bug", Conclusion.FAILS] == 0
+    assert counts["the other bug", Conclusion.GONE] <= systems / 20
+    assert min(counts["the other bug", Conclusion.FAILS], counts["this bug", Conclusion.GONE]) >= 0.9 * systems
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        lambda each: each.options.get("call-timeout", 1) > 3,
+        lambda each: each.options.get("rate", 100) > 150,
+        lambda each: longest_s(each) < 2,
+        lambda each: longest_s(each) > 5,
+    ],
+)
+def test_the_related_fault_is_tried_alone_and_varied_before_others_are_added(condition):
+    recording = replace(RUN, related_ids=["c"], variable={"call-timeout": 1, "rate": 100}, needs_faults=True)
+    cluster = Cluster(lambda each: needs("c")(each) * condition(each), recording)
+    assert cluster.shrinker.shrink().rate.failed == 5
+    assert (longest_s(cluster.trials[0][1]), cluster.trials[0][1].varied) == (3, ())
+    assert max(len(each.script.faults) for _, each, _ in cluster.trials) == 1

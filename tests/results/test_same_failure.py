@@ -1,0 +1,70 @@
+"""The one definition of the same failure."""
+
+import pytest
+from msgspec.structs import replace
+
+from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reduction
+from raftstorm.results.analysis.same_failure import Sighting, classes_in, sightings_by_failure
+from raftstorm.results.views.headings import by_heading
+from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
+
+
+def sighting(text):
+    name, after, *returned = text.split("/")
+    return Sighting(finding(name).failure, classes_in(AFTER.get(after, ())), bool(returned))
+
+
+def verdict_of(*texts):
+    anomalies = [
+        SYMPTOMS[name] | {"text": name, "details": {"after": [*AFTER[after]]}}
+        for name, after in (text.split("/") for text in texts)
+    ]
+    return {"verdict": "invalid" if texts else "valid", "anomalies": anomalies, "checkers": []}
+
+
+@pytest.mark.parametrize(
+    ("original", "later", "is_same"),
+    [
+        ("lost/power", "gone/power", True),
+        ("lost/power", "lost/mixed", True),
+        ("lost/mixed", "lost/kill", True),
+        ("lost/cut", "lost/kill", True),
+        ("lost/unrecorded", "lost/disk", True),
+        ("stale/cut", "element/cut/returned", True),
+        ("high/cut", "low/cut", True),
+        ("crash/kill", "crash/cut", True),
+        ("lost/power", "lost/cut", False),
+        ("lost/power", "lost/none", False),
+        ("lost/mixed", "lost/disk", False),
+        ("gone/power", "stale/power", False),
+        ("element/cut", "element/cut/returned", False),
+        ("lost/cut", "vague/cut", False),
+        ("vague/cut", "lost/cut", False),
+        ("crash/cut", "panic/cut", False),
+        ("stuck/cut", "crash/cut", False),
+    ],
+)
+def test_the_harm_and_the_class_decide(original, later, is_same):
+    assert sighting(original).recurs_as(sighting(later)) is is_same
+
+
+def test_an_expected_failure_does_not_stand_in_for_another():
+    lost = sighting("lost/cut")
+    expected = replace(lost, failure=replace(lost.failure, pattern="lost"))
+    assert (lost.recurs_as(expected), expected.recurs_as(lost)) == (False, True)
+
+
+def test_an_example_with_one_class_is_clearer():
+    assert sightings_by_failure(verdict_of("lost/mixed", "lost/power")) == [
+        [sighting("lost/power"), sighting("lost/mixed")]
+    ]
+
+
+def test_lost_data_is_reduced_first_and_leads_its_heading():
+    queue = waiting_for_reduction(runs("high/cut vague/power", "high/cut stale/cut", "lost/cut"), [])
+    assert [each.listed.text for each in queue[:2]] == ["lost", "stale"]
+    counter, lost = reduced("high", "cut"), reduced("lost", "cut")
+    [heading] = by_heading([counter, lost], lambda each: each.schedule.group)
+    assert (heading.example, heading.further) == (lost, [counter])
+    folded = replace(outcome(0, []), findings=(finding("vague", "cut", group=1), finding("lost", "cut", group=1)))
+    assert [each.failure.kind for each in occurrences_in([folded])] == ["lost"]
