@@ -264,11 +264,11 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
 
 
 def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[object, ...]:
-    """Vague anomalies go last. Otherwise headings take turns, each with its clearest example in the whole search.
+    """Headings take turns, each with its clearest example in the whole search.
 
-    An unknown class goes after the others, because it mostly turns out to be one of them."""
+    A vague anomaly or an unknown class goes last, because it mostly turns out to be one of the others."""
     sighting, is_unknown = occurrence.sighting, occurrence.key.trigger == triggers.UNKNOWN
     was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
     has_one_suspect = any(each.is_alone and each.after == occurrence.after for each in occurrence.listed.suspects)
     turn = reductions_under(occurrence.heading, reductions)
-    return sighting.is_vague, turn, is_unknown, was_tried, sighting.obscurity, not has_one_suspect
+    return turn, sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect

@@ -1,10 +1,15 @@
 """The one definition of the same failure."""
 
+from unittest.mock import Mock
+
 import pytest
 from msgspec.structs import replace
 
 from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reduction
+from raftstorm.harness.nightly.journal_entries import verdict_entry
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.same_failure import Sighting, classes_in, sightings_by_failure
+from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.views.headings import by_heading
 from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
 
@@ -68,3 +73,13 @@ def test_lost_data_is_reduced_first_and_leads_its_heading():
     assert (heading.example, heading.further) == (lost, [counter])
     folded = replace(outcome(0, []), findings=(finding("vague", "cut", group=1), finding("lost", "cut", group=1)))
     assert [each.failure.kind for each in occurrences_in([folded])] == ["lost"]
+
+
+@pytest.mark.parametrize(
+    ("shown", "recurs"), [("lost/power", True), ("gone/power", True), ("lost/cut", False), ("stale/power", False)]
+)
+def test_a_night_replays_a_schedule_for_its_own_failure(shown, recurs):
+    schedule = reduced("lost", "power", stale=1.0).schedule.of_system("raft")
+    run = Mock(schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason="")
+    entry = verdict_entry(run, verdict_of(shown))
+    assert (entry.shows(schedule.group), len(entry.groups)) == (recurs, 1)

@@ -48,10 +48,10 @@ class EpisodeCandidates:
         suspects = [position for position in self.parts(whole) if not episodes[position].is_background]
         backgrounds = [position for position, episode in enumerate(episodes) if episode.is_background]
 
-        if not self.recording.needs_faults:
-            yield without_faults(self.recording)
         if deciding := self.recording.deciding_episodes():
             yield replace(self._repeat(deciding[:2], self.trial_s), final_restart=False)
+        if not self.recording.needs_faults:
+            yield without_faults(self.recording)
         if alone := self._related_fault_alone(suspects[0]):
             yield alone
             yield from islice(self._varied(alone), 1)

@@ -320,9 +320,10 @@ class RealShrinker:
             [each for each in small if self._rate(each).failed] or finalists,
             key=lambda candidate: self._rate(candidate).failed,
         )
-        if self._rate(best).failed or all(each.trial.reproductions for each in self._trials_with_any_repeats(best)):
+        as_long = [each.trial for each in self._trials_with_any_repeats(best) if each.candidate.repeats >= best.repeats]
+        if self._rate(best).failed or all(trial.reproductions for trial in as_long):
             return best
-        # It is unreliable, so it gets back any repetitions that step 4 has removed.
+        # It has not failed again, so it gets back any repetitions that step 4 has removed.
         same_but_for_repeats = [earlier for earlier in self._accepted if replace(earlier, repeats=best.repeats) == best]
         return max([best, *same_but_for_repeats], key=lambda candidate: candidate.repeats)
 

@@ -15,7 +15,7 @@ from raftstorm.harness.exploring import bug_entries as stored_list
 from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of, list_lines
 from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, occurrences_in, waiting_for_reduction
 from raftstorm.harness.exploring.search_page import render_search_page, write_search_page
-from raftstorm.harness.exploring.search_store import SearchSettings, create_search, open_search
+from raftstorm.harness.exploring.search_store import EarlierBug, SearchSettings, create_search, open_search
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from raftstorm.harness.nightly.search_entries import entry_of, kept_runs
 from raftstorm.harness.serve.failure_pages import _searched_bugs
@@ -367,3 +367,16 @@ def test_eighteen_entries_fit_on_a_screen(monkeypatch):
     assert len(lines) <= 34  # the summary has six more
     assert sorted(map(int, re.findall(r"^  (\d+)\. ", "\n".join(lines), re.M))) == [*range(1, 19)]
     assert len({entry.group.text for entry in entries}) == 18
+
+
+def test_bugs_are_compared_with_those_of_the_last_search(tmp_path):
+    store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, version="", real=True))
+    outcomes = runs("gone/cut", "stale/power")
+    with store.journal as journal, store.earlier_bugs as earlier:
+        for each in outcomes:
+            journal.append(each)
+        for after in ("cut", "power"):
+            earlier.append(EarlierBug("monday", [reduced("lost", after).schedule.target], passed=3))
+    assert [entry.status for entry in bug_entries(store, outcomes)] == ["still failing", "new"]
+    page = render_search_page(store)
+    assert page.count("Not seen again") == page.count("lost, after a power failure (from search monday; nor in 3") == 1

@@ -1,8 +1,11 @@
 """The three answers after a change, and what counts as a change."""
 
+from types import SimpleNamespace
+
 import pytest
 from msgspec.structs import replace
 
+from raftstorm.harness.backends.compose.images import dockerignore_advice
 from raftstorm.harness.backends.source_digest import digest_of_files
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, Tally, answer, stored_baseline
@@ -75,3 +78,14 @@ def test_only_images_that_this_user_has_run_are_run_again(monkeypatch, tmp_path)
 def test_a_damaged_table_is_refused():
     with pytest.raises(BadInput, match="`reproduces` in it is invalid"):
         stored_baseline({"reproduces": {"rate": {"failed": 2, "runs": 1}}}, "it")
+
+
+@pytest.mark.parametrize(
+    ("context", "ignored", "advises"),
+    [(".", "", True), (".", "results/", False), (".", "*", False), ("app", "", False)],
+)
+def test_results_in_a_build_context_are_pointed_out(tmp_path, monkeypatch, context, ignored, advises):
+    monkeypatch.chdir(tmp_path)
+    (tmp_path / ".dockerignore").write_text(ignored)
+    project = SimpleNamespace(services=dict.fromkeys("ab", SimpleNamespace(build={"context": context})))
+    assert ["`results` to .dockerignore" in each for each in dockerignore_advice(project)] == [True] * advises

@@ -169,6 +169,12 @@ def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, mo
     assert bug["command"] == f"raftstorm run {bug['experiment']}"
     assert bug["trigger"] in Path(bug["experiment"]).read_text().partition("\n")[0]
     assert invoke(capsys, *shlex.split(bug["command"])[1:])[0] == 1
+    code, out, err = invoke(capsys, "explore", *options, "--json")
+    again = json.loads(out)
+    assert (code, again["runs"], again["bugs"][0]["status"], again["not_seen_again"]) == (1, 1, "still failing", []), (
+        err
+    )
+    assert Path(again["bugs"][0]["experiment"]).is_relative_to(again["search"])
     code, out, err = invoke(capsys, "explore", *options, "--expected=set after compact", "--expected=stale read")
     assert code == 0, out + err
     assert "expected 'set after compact': after compact in 1 run (results/" in out

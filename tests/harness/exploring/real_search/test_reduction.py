@@ -52,7 +52,10 @@ def isolates_leader(episode):
 
 
 FAILED_WRITE = Planted(
-    (data("set", "failed-add"), data("counter", "too-high")), isolates_leader, ("failover", "fault", "partition"), 0.6
+    (data("set", "failed-add"), data("counter", "counter-too-high")),
+    isolates_leader,
+    ("failover", "fault", "partition"),
+    0.6,
 )
 OLD_STATE = Planted((data("register", "stale-read"),), lambda e: "then rely" in e.kind, ("failover", "fault"), 0.7)
 TORN_VOTE = Planted(
@@ -130,10 +133,10 @@ def test_three_bugs_are_three_entries_worst_first_each_with_its_schedule(tmp_pat
     found = {entry.group.title.replace(" (network or process fault)", ""): entry for entry in search.entries}
     assert [*found][2:] == ["cannot restart (power failure): bad vote"]
     assert {*[*found][:2]} == {"failed add", "stale read"}
-    assert found["failed add"].also_as == "also as too high"
+    assert found["failed add"].also_as == "also as counter too high"
     assert found["failed add"].patterns == [
         "set: failed add after a failover",
-        "counter: too high after a failover",
+        "counter: counter too high after a failover",
     ]
     assert "then rely on it" in found["stale read"].trigger
     assert search.entries[2].patterns == ["Crash freedom after a power failure containing bad vote"]

@@ -8,6 +8,7 @@ import re
 import shlex
 import shutil
 import signal
+import subprocess
 import sys
 import tomllib
 from pathlib import Path
@@ -16,19 +17,24 @@ import pytest
 
 import raftstorm
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.cli import shrink
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
+from raftstorm.harness.exploring.real_search.worker import RealTrial, execute_trial
 from raftstorm.harness.exploring.real_shrink import timeline_search
 from raftstorm.harness.exploring.real_shrink.recorded_faults import _with_tiers
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.provenance import describe_run
-from raftstorm.harness.schedules import ScriptedFault, write_script
+from raftstorm.harness.schedules import Script, ScriptedFault, write_script
+from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.storage.store import RunFolder
 from tests.command import RUN_NAME, command
 from tests.harness.exploring.real_shrink import forgetful
@@ -286,6 +292,40 @@ def test_of_two_leaders_without_terms_the_role_goes_to_the_one_that_faults_targe
     nodes = ["n1", "n2", "n3"]
     assert roles_in(polls, nodes, [fault])(2) == {"n1": "leader", "n3": "follower-1", "n2": "follower-2"}
     assert roles_in(polls, nodes, [])(2) == {}  # both led without a fault, so the system has shards
+
+
+@pytest.mark.heavy
+def test_the_runs_of_one_command_build_once(cluster):
+    builds = []
+    cluster.before_run = lambda: once_per_search("build", lambda: builds.append(len(cluster.plans)))
+    command("replay", "it", "--runs=2")
+    raftstorm.run(system="system.py", cluster="local", nemesis="none", runs=2)
+    assert builds == [0, 2]
+
+
+@pytest.mark.processes
+def test_pytest_shows_the_summary_of_a_failing_run_instead_of_its_log():
+    Path("test_it.py").write_text(
+        "import logging, raftstorm\n"
+        "def test_it():\n"
+        "    logging.error('noise')\n"
+        "    run = raftstorm.run(cluster='sim', nodes=3, time_limit=1, rate=1, nemesis='none', seed=1, name='it')\n"
+        "    assert run.verdict()['verdict'] == 'valid'\n"
+    )
+    output = subprocess.run([sys.executable, "-m", "pytest"], capture_output=True, text=True, check=False).stdout
+    assert ("Report: results/runs/it/report.html" in output, "Captured log" in output) == (True, False), output
+
+
+@pytest.mark.slow
+@pytest.mark.processes
+def test_a_long_trial_ends_once_it_has_failed(monkeypatch):
+    monkeypatch.setattr(os, "setpgid", lambda *_: None)
+    options = {"system": "system.py", "cluster": "local", "nodes": 1, "param": ["bug=true"], "time-limit": 120}
+    experiment = Experiment(system="system.py", schedule="story.toml", seed=1, name=RUN_NAME)
+    lost = Sighting(Failure("", "set", "set-full", "lost"))
+    outcome = execute_trial(RealTrial(experiment, options, 1, {}, Script(), path=RUNS / RUN_NAME, ends_at=lost)).outcome
+    [main] = (each for each in RunFolder(RUNS / RUN_NAME).run()["phases"] if each["name"] == "main")
+    assert (outcome.verdict, main["end"] - main["begin"] < 100e9) == ("invalid", True)
 
 
 @pytest.mark.slow

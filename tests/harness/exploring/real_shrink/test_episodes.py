@@ -306,7 +306,7 @@ def test_fewer_repetitions_that_prove_unreliable_are_taken_back_even_without_tim
     assert (len(short), shrunk.schedule.recipe) == (3, "c the leader, 25 times")
 
 
-@pytest.mark.parametrize(("first", "recipe"), [(0, "once"), (1, "4 times"), (4, "11 times"), (20, "25 times")])
+@pytest.mark.parametrize(("first", "recipe"), [(0, "once"), (1, "6 times"), (4, "13 times"), (20, "25 times")])
 @pytest.mark.parametrize("budget_s", [62, 3600], ids=["two guesses", "measured"])
 def test_a_schedule_is_cut_to_what_its_rate_needs(first, recipe, budget_s):
     failed = outcome(0, [finding("lost", "cut", episode=first)])

@@ -350,7 +350,7 @@ def test_an_unreliable_candidate_is_given_up_before_its_measurement_is_complete(
     cluster = Cluster(lambda each: needs("h")(each) * (cluster.progress.phase != "measuring" or longest_s(each) >= 5))
     cluster.shrinker.shrink()
     measured = Counter(str(schedule) for phase, schedule, _ in cluster.trials if phase == "measuring")
-    assert [*measured.values()] == [2, 2, 5]
+    assert [*measured.values()] == [2, 5]
 
 
 def test_a_failure_that_needs_the_default_power_failures_only_loses_the_strict_ones():
