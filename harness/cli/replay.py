@@ -65,7 +65,8 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
             attempts, results = list(map(attempt_of, verdicts)), Path(plan.experiment.results)
             earlier = remember(attempts, baselines, results)
             is_complete = len(verdicts) == plan.experiment.runs and not verdicts[-1].get("interrupted")
-            unmeasured = [each for each in baselines if answer(each, attempts, earlier).lacks_rate]
+            unexpected = [each for each in baselines if not each.sighting.failure.pattern]
+            unmeasured = [each for each in unexpected or baselines if answer(each, attempts, earlier).lacks_rate]
             if unmeasured and is_complete:
                 now, say = attempts[-1].fingerprint, partial(echo, err=True)
                 measured = measure_recorded_build(source.folder, unmeasured, now, overrides, Path(scratch), say)

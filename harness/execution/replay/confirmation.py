@@ -14,6 +14,7 @@ from pathlib import Path
 from typing import Annotated, Any, Final
 
 import msgspec
+from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
@@ -69,6 +70,9 @@ class Attempt(msgspec.Struct, frozen=True):
 
     def obstacle(self, baseline: Baseline) -> str:
         """Says why the absence of the failure from this run would mean nothing."""
+        uncovered = (replace(each, failure=replace(each.failure, pattern="")) for each in self.sightings)
+        if any(map(baseline.sighting.recurs_as, uncovered)):
+            return "--expected covers a failure that cannot be told from it"
         for kind, count in baseline.faults.items():
             if (effective := self.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
                 return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"

@@ -45,7 +45,8 @@ from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circumstances
-from raftstorm.results.analysis.same_failure import OUTAGE, Sighting, sightings_by_failure, sightings_in
+from raftstorm.results.analysis.failure_signature import Harm, harm_of
+from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
 from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY, NO_FAULT
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -55,6 +56,8 @@ MIN_EPISODES: Final = 4
 """A schedule whose episodes have no names is shrunk by episodes only if it has this many."""
 MIN_STEP_S: Final = 0.5
 """The least time from one injection or healing to the next. It corrects an episode that a crash has cut short."""
+VARIABLE: Final = {Harm.WRONG_DATA: ("call-timeout", "rate"), Harm.CRASH: ("rate",)}
+"""The options that may make a harm likelier. More load or a longer timeout could cause an outage of its own."""
 
 
 class _EpisodeFault(NamedTuple):
@@ -205,8 +208,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recordi
         operations=operations,
         # Scripted operations belong to particular workloads and clients, so those settings must stay.
         settings=[] if operations else settings_of(replay.experiment, replay.system, target.failure.workload),
-        # A higher load or a longer timeout could make an outage of its own.
-        variable={} if operations or target.harm == OUTAGE else {key: options[key] for key in ("call-timeout", "rate")},
+        variable={} if operations else {key: options[key] for key in VARIABLE.get(harm_of(target.failure), ())},
         needs_faults=bool(target.classes) and NO_FAULT not in target.classes,
         related_ids=related_ids,
         disk_ids=frozenset(fault.id for fault in evidence.disruptions if fault.in_force and fault.effects & ON_DISK),

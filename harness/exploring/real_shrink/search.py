@@ -320,8 +320,9 @@ class RealShrinker:
             [each for each in small if self._rate(each).failed] or finalists,
             key=lambda candidate: self._rate(candidate).failed,
         )
-        as_long = [each.trial for each in self._trials_with_any_repeats(best) if each.candidate.repeats >= best.repeats]
-        if self._rate(best).failed or all(trial.reproductions for trial in as_long):
+        # That a single round has passed, as the first guess often does, says little about several.
+        trials = [trial for each, trial in self._trials_with_any_repeats(best) if each.repeats > 1 or each == best]
+        if self._rate(best).failed or all(trial.reproductions for trial in trials):
             return best
         # It has not failed again, so it gets back any repetitions that step 4 has removed.
         same_but_for_repeats = [earlier for earlier in self._accepted if replace(earlier, repeats=best.repeats) == best]

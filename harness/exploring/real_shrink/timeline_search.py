@@ -32,6 +32,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import (
     without_faults,
 )
 from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.schedules.observed_conditions import scripted_id
 
 WIDE_GAP_S: Final = 8.0
 MIN_GAP_S: Final = 0.75
@@ -122,6 +123,8 @@ class TimelineCandidates:
             overlapping = (at for at, each in faults if any(each.at_s <= b and a <= each.until_s for a, b in spans))
             yield from islice(variations(alone, recording), 1)
             yield replace(alone, faults=recording.with_prerequisites(overlapping))
+            related = recording.suspects()[: len({*map(scripted_id, recording.related_ids)})]
+            yield replace(alone, faults=recording.with_prerequisites(related))
             yield from variations(alone, recording)
 
     def parts(self, candidate: FaultSelection) -> list[int]:

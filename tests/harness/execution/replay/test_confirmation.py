@@ -17,6 +17,7 @@ LOST = sighting("lost/power")
 OLD = Fingerprint(test="t", built="a", sources="a")
 FIXED = replace(OLD, built="b", sources="b")
 PASS = Attempt(FIXED, [], {"power": 1})
+EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
 FAIL = replace(PASS, sightings=[LOST])
 
 
@@ -37,6 +38,7 @@ FAIL = replace(PASS, sightings=[LOST])
         ((5, 5), [replace(PASS, fingerprint=replace(FIXED, test="shorter"))] * 9, [], "is unknown", 0),
         ((5, 5), [replace(PASS, faults={})] * 9, [], "only 0 of 1 power fault took effect", 0),
         ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
+        ((5, 5), [replace(PASS, sightings=[EXPECTED])] * 9, [], "--expected covers", 0),
         ((0, 5), [PASS] * 99, [], "shrink the run", 0),
     ],
 )
