@@ -72,7 +72,8 @@ def clean(force: bool, images: bool, inventory: str | None) -> None:
 )
 @click.option("--cluster", help="The backend: docker, local or ssh.  [default: auto]")
 @run_options(
-    ("compose", "compose-override", "block-outbound", "services", "nodes", "nemesis", "param"), {"nemesis": "all"}
+    ("compose", "compose-override", "block-outbound", "services", "inventory", "nodes", "nemesis", "param"),
+    {"nemesis": "all"},
 )
 @json_option
 @debug_option

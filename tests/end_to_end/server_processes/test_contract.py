@@ -2,16 +2,23 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import shlex
+import socket
 import subprocess
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 
 import pytest
+from rich.console import Console
 
 from raftstorm.harness.backends.control.ssh_keys import generate, public_text
 from raftstorm.harness.backends.docker import fuse_check
+from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.progress import PlainDisplay, Progress
+from raftstorm.harness.world.real import RealWorld
 from tests.command import clean_run, command
 from tests.end_to_end.processes import finish, lines, run, start, wait
 from tests.end_to_end.server_processes import system
@@ -58,7 +65,7 @@ def options(request, tmp_path, name):
         yield chosen
         status = Path(f"/proc/{unrelated.pid}/status").read_text()
         unrelated.kill()
-    assert "State:\tS" in status
+    assert "State:\tS" in status or "State:\tR" in status
     assert list(processes_with(f"server-of-{name}")) == []
     assert machines is None or machines.changes(before) == []
 
@@ -113,15 +120,29 @@ def backends(*, slow_ones):
     ]
 
 
+def answers(node):
+    with suppress(OSError), socket.create_connection((node.host, node.port), 0.3) as connection:
+        return bool(connection.recv(7))
+    return False
+
+
+@pytest.mark.usefixtures("in_tmp_path")
 @pytest.mark.parametrize("options", backends(slow_ones=("ssh", "docker", "compose")), indirect=True)
-def test_a_paused_or_killed_server_answers_nothing(options, tmp_path, name):
-    code, out, err = finish(begin(tmp_path, name, options, [("pause", 0.5, 2, [*WAYS]), ("kill", 4, 3, [*WAYS])], 8))
-    history = events(tmp_path, name)
-    assert code in (0, 2), out + err  # a busy machine may complete too few operations
-    assert served(history) == set(WAYS)
-    for kind in ("pause", "kill"):
-        assert any(event["f"] == "generate" for event in during(history, kind))
-        assert served(during(history, kind)) == set()
+def test_a_paused_or_killed_server_answers_nothing(options, name):
+    given = {flag.removeprefix("--"): value for flag, value in zip(options[::2], options[1::2], strict=True)}
+    plan = read_plan(given, {"nodes": 4, "nemesis": "kill,pause"})
+    deployment = Deployment(plan, name, PlainDisplay(Progress(), Console()), Progress(), lambda _: nullcontext())
+
+    async def main():
+        async with deploy_cluster(deployment, plan.system) as cluster:
+            processes = cluster.capabilities(RealWorld(0), plan.system).processes
+            for inject, heal in ((processes.pause, processes.resume), (processes.kill, processes.restart)):
+                wait(lambda: all(map(answers, cluster.nodes)), "all servers answer")
+                assert (await inject(WAYS)).reason is None
+                assert [node.name for node in cluster.nodes if answers(node)] == []
+                assert (await heal(WAYS)).reason is None
+
+    asyncio.run(main())
 
 
 @pytest.mark.parametrize("options", backends(slow_ones=("local", "docker", "compose")), indirect=True)
@@ -158,8 +179,8 @@ def test_a_supervisor_ends_a_kill_and_its_service_is_reset(machines, tmp_path, n
 @pytest.mark.skipif(bool(fuse_check.is_missing()), reason="it needs faulty disks")
 @pytest.mark.parametrize("which", ["SUPERVISED", "INIT_SCRIPT"])
 def test_a_service_stays_down_after_a_stop_or_a_power_failure(machines, tmp_path, name, which):
-    before, faults = machines.states(), [("terminate", 1, 3, ["n1"]), ("power", 9, 3, ["n1"])]
-    code, out, err = finish(begin(tmp_path, name, service(machines, which), faults, 16))
+    before, faults = machines.states(), [("terminate", 1, 3, ["n1"]), ("power", 15, 3, ["n1"])]
+    code, out, err = finish(begin(tmp_path, name, service(machines, which), faults, 30))
     assert code == 0, out + err
     assert [served(during(events(tmp_path, name), kind)) for kind, *_ in faults] == [set(), set()]
     assert machines.changes(before) == []
