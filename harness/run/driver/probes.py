@@ -140,10 +140,11 @@ class Probes:
             self._send_on_any_key(route, service.kind, only_reads=only_reads)
 
     def _send_on_any_key(self, route: Route, kind: Kind | None, *, only_reads: bool) -> None:
-        """A new key may be unreadable until it is written, and an old one may be damaged, so reads try both."""
+        """Spares the old keys, which may have had their final reads. With `only_reads`, it tries those too, because
+        a new key may be unreadable until it is written."""
         reads = [read for read, its_kind in self._old_reads(route.workload) if kind in (None, its_kind)]
-        prefers_old = kind is None or (only_reads and route.sent % 2 == 0)
-        if not (prefers_old and (reads or only_reads)) and self.send_new(route, lambda each: kind in (None, each)):
+        prefers_old = only_reads and (kind is None or route.sent % 2 == 0)
+        if not prefers_old and self.send_new(route, lambda each: kind in (None, each)):
             return
         if reads and (kind is None or only_reads):
             self._send(route, reads[self._rng().below(len(reads))])

@@ -102,6 +102,16 @@ def test_probes_overwrite_no_key_before_its_last_final_read():
         assert any(restart < op.invoked and op.returned < update.invoked for op in reads)
 
 
+@pytest.mark.heavy
+def test_the_final_reads_of_old_keys_come_before_any_update_and_stay_their_last_reads():
+    outcome = run_case(replace(HEALTHY, workloads=("set",), replicates_later=True, final_restart=False))
+    healed = outcome.history.nemesis[-1].index
+    old_keys = {op.key for op in outcome.history.operations if op.invoked < healed}
+    later = [op for op in outcome.history.operations if op.invoked > healed]
+    first_update = next(op for op in later if op.f == "add")
+    assert max(op.returned for op in later if op.key in old_keys) < first_update.invoked
+
+
 def system_whose_writes(raise_error):
     """After the first fault, `raise_error` is called before each write."""
 
