@@ -363,7 +363,7 @@ class Silences:
             template, quiet_ns = error_template(event.error), self.quiet.since_ns
             if self._full_keys.get(update) == template and not invoke.probe:
                 services = [each for each in services if each.kind is None or each == update]
-            elif quiet_ns is not None and self.has_served(update, quiet_ns):
+            elif quiet_ns is not None and all(self.has_served(each, quiet_ns) for each in services):
                 self._full_keys[update] = template
         # An error of the primary, unlike that of a standby or of one of several equals, leaves no other node to try.
         is_primary = not is_standby and not self.is_required(Service(event.node, kind))

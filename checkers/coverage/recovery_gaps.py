@@ -96,10 +96,10 @@ def _worked_again(silences: Silences, quiet_ns: int) -> Iterator[CoverageNote]:
     without_effect = (Service(kind=kind) for kind in silences.kinds if silences.effective_ns.get(kind, -1) < quiet_ns)
     if untried := name_kinds(each for each in silences.unproven(quiet_ns) if each.node is None):
         yield Gap("untried-operations", f"No {untried} succeeded after the last fault, and no probe could send one.")
-    elif refused := name_kinds(each for each in without_effect if silences.has_served(each, quiet_ns)):
+    if refused := name_kinds(each for each in without_effect if silences.has_served(each, quiet_ns)):
         period = " after the last fault" if quiet_ns else ""
         yield Gap("refused-operations", f"No {refused} took effect{period}: the system only refused them.")
-    elif quiet_ns and not silences.was_overdue:
+    if quiet_ns and not (untried or refused or silences.was_overdue):
         yield "Every operation worked again after the faults."
 
 

@@ -13,21 +13,18 @@ from itertools import accumulate
 from typing import Final
 
 from raftstorm.checkers.checker import Budget, ModelMismatch, Recording
-from raftstorm.checkers.consistency.eventual import disagreement
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.findings import Findings, listing
 from raftstorm.checkers.invariants.set_full import SetFull
-from raftstorm.checkers.operations.canonical_json import canonical, comparable
+from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.replica_agreement import is_final, settled_reads
-from raftstorm.checkers.sequential.steps import INITIAL, steps
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 MAX_SUMS: Final = 1 << 22
 """With more possible values of a counter than this, the check gives up as if it had run out of memory."""
-MAX_SUMS_WHILE_WAITING: Final = 1 << 16
 COUNTER_GUARANTEE: Final = "Every final read is the sum of all acknowledged adds and any of the indeterminate ones."
 
 
@@ -120,7 +117,7 @@ class ConvergentSet:
             return result
         for operations in keys.values():
             for read in _final_reads(operations):
-                if anomaly := _missing_element(operations, read):
+                if anomaly := missing_element(operations, read):
                     result.anomalies.append(anomaly)
 
         if result.anomalies:
@@ -134,37 +131,6 @@ class ConvergentSet:
         return result
 
 
-def has_converged(updates: Sequence[Operation], reads: Sequence[Operation]) -> bool:
-    """Returns whether these reads of one key would pass as its last ones. A run repeats them until they do.
-
-    Nodes can agree and still all be behind, for example until a search index is refreshed."""
-    if len({comparable(read.value) for read in reads}) != 1:
-        return False
-    read, adds = reads[0], [op for op in updates if op.f == "add"]
-    if isinstance(read.value, list | tuple):
-        return not _missing_element(updates, read) and not _has_removed_element(updates, read)
-    if adds and type(read.value) is int and all(type(add.value) is int for add in adds):
-        return _is_possible_sum(adds, read)
-    writes = [step for step in steps([*updates, read]) if step.writes is not None]
-    return not any(disagreement(steps(reads), writes, INITIAL))
-
-
-def _is_possible_sum(adds: Sequence[Operation], read: Operation) -> bool:
-    certain = sum(add.value for add in adds if add.outcome is EventType.OK)
-    uncertain = [add.value for add in adds if add.outcome is not EventType.OK]
-    lowest, highest = (certain + sum(bound(amount, 0) for amount in uncertain) for bound in (min, max))
-    if min(highest - lowest, 2 ** len(uncertain)) > MAX_SUMS_WHILE_WAITING:
-        return bool(lowest <= read.value <= highest)
-    return read.value in ConvergentCounter().possible_sums(adds, read, Budget())
-
-
-def _has_removed_element(updates: Sequence[Operation], read: Operation) -> bool:
-    present = {*map(canonical, read.value)}
-    added = {canonical(op.value): op.returned for op in updates if op.f == "add" and canonical(op.value) in present}
-    removals = (op for op in updates if op.f == "remove" and op.outcome is EventType.OK)
-    return any(added.get(canonical(op.value), op.invoked) < op.invoked for op in removals)
-
-
 def _awaits_final_reads(operations: Sequence[Operation]) -> bool:
     """Returns True if a raftstorm run ended before its final reads. Other tools do not mark reads as eventual."""
     last_add = max((op.returned for op in operations if op.f == "add" and op.outcome is EventType.OK), default=-1)
@@ -172,7 +138,7 @@ def _awaits_final_reads(operations: Sequence[Operation]) -> bool:
     return any(op.invoke.read == "eventual" for op in operations) and not has_final_read
 
 
-def _missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly | None:
+def missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly | None:
     accounted_for = {*map(canonical, read.value), *(canonical(op.value) for op in operations if op.f == "remove")}
     for op in operations:
         acknowledged = op.f in ("add", "send") and op.outcome is EventType.OK and op.returned < read.invoked

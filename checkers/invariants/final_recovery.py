@@ -93,7 +93,7 @@ def check_final_recovery(
 def _check_system_limit(
     recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
 ) -> list[Anomaly]:
-    """Returns the leaderless groups, or else what is overdue at the end, or else what was overdue earlier."""
+    """Returns the leaderless groups, or else the overdue services, or else a loss that is no longer tolerated."""
     assert run.recovery is not None
     limit_s = run.recovery.limit_s
     restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
@@ -103,7 +103,17 @@ def _check_system_limit(
     silences = track_silences(recording, run)
     if leaderless := list(_find_leaderless_groups(recording, limit_s, start=start, end_ns=inf, unpolled_s=POLL_GAP_S)):
         return [] if crashed or silences.excuse(CLUSTER) else leaderless
+    return _overdue(recording, run, silences, healed, crashed) or (
+        [] if crashed else _lost_tolerance(silences, limit_s)
+    )
 
+
+def _overdue(
+    recording: Recording, run: RunOutline, silences: Silences, healed: Event, crashed: Collection[str]
+) -> list[Anomaly]:
+    """Returns what is overdue at the end, or else what was overdue earlier."""
+    assert run.recovery is not None
+    limit_s = run.recovery.limit_s
     # Requests after the healing always have a timeout long enough to tell a stuck node from a slow one.
     at_end = {
         service: silence
@@ -122,11 +132,7 @@ def _check_system_limit(
         found = [outage for outage in outages(relevant, silent) if not is_excused(outage.service, outage.silence)]
         return [_outage_anomaly(outage, recording, limit_s) for outage in found]
 
-    return (
-        report(at_end, silences.current())
-        or report(earlier, earlier)
-        or ([] if crashed else _lost_tolerance(silences, limit_s))
-    )
+    return report(at_end, silences.current()) or report(earlier, earlier)
 
 
 def _lost_tolerance(silences: Silences, limit_s: float) -> list[Anomaly]:

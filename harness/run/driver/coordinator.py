@@ -549,7 +549,7 @@ class Coordinator:
         if self.interrupted is not None:
             return "the run was interrupted"
         if not checks_passed or (self._real is None and not self.caught_up):
-            return "an invariant was already violated"
+            return NOT_RECOVERED if self.is_stuck else "an invariant was already violated"
         convergence = None if self._real is None else self._real.convergence
         if convergence is not None and (reason := convergence.reason_not_to_restart()):
             return reason
