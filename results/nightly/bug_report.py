@@ -257,7 +257,7 @@ def _observed(found: Headline, anomaly: StoredAnomaly, has_explanation: bool) ->
         yield escape(f"A process is one client, and {anomaly.key} is one of the test's keys.")
     yield "\n".join(f"- At {event.when}, {escape(event.subject)} {_predicate(event)}" for event in found.events)
     if has_explanation and found.cause:
-        yield escape(f"{found.cause_text}.")
+        yield escape(f"The run also shows this: {found.cause_text}.")
     yield from (escape(f"{caveat}.") for caveat in (*found.caveats, *found.limitations))
 
 

@@ -27,7 +27,7 @@ from raftstorm.harness.plugins.node.bundle import python_files
 from raftstorm.harness.run.config.experiment import Experiment, run_command
 from raftstorm.harness.run.provenance import identify_system
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import LATEST, RunFolder
+from raftstorm.results.storage.store import DATA, LATEST, RunFolder
 from raftstorm.results.views.junit import write_junit
 from raftstorm.results.views.report import render
 
@@ -131,6 +131,7 @@ def pack_run(experiment: Experiment) -> bytes | None:
     """Archives the run directory that a task left behind. Returns None if there is none or it exceeds `MAX_MB`."""
     root = _run_directory(experiment)
     paths = [path for path in root.rglob("*") if path.is_file() and path.name not in REGENERATED]
+    paths = [path for path in paths if path.relative_to(root).parts[0:3:2] != ("nodes", DATA)]
     if not paths or sum(path.stat().st_size for path in paths) > MAX_MB * MB:
         return None
     return _zip((path.relative_to(root).as_posix(), path.read_bytes()) for path in paths)
