@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice
 from typing import Any, Final, NamedTuple
 
@@ -59,7 +60,8 @@ class FunctionChecker:
     def check(self, recording: Recording, budget: Budget) -> Result:
         operations = [_to_op(op) for op in recording.history.operations]
         result = Result(checker=self.name, verdict=Verdict.VALID, operations=len(operations))
-        result.details["promise"] = " ".join((self.function.__doc__ or "").partition("\n\n")[0].split())
+        function = self.function.func if isinstance(self.function, partial) else self.function
+        result.details["promise"] = " ".join((function.__doc__ or "").partition("\n\n")[0].split())
         try:
             result.anomalies += islice(self._anomalies(operations), MAX_ANOMALIES)
         except (Exception, SystemExit) as error:

@@ -232,7 +232,7 @@ def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence) -> str:
     elif fault.effects == {Effect.PAUSES_PROCESS}:
         action = f"freeze {who}, as with SIGSTOP, for {lasted}"
     else:
-        verb = "block network traffic" if Effect.CUTS_LINKS in fault.effects else f"inject a {fault.noun}"
+        verb = "block network traffic" if Effect.CUTS_LINKS in fault.effects else f"inject the {fault.noun}"
         action = f"{verb} ({nodes[0]} {fault_event(fault, nodes[0], evidence).text})"
     leader = f"while {leaders[-1]} is the leader, " if leaders else ""
     return f"At {format_time(min(fault.onset().latest, failed_ns))}, {leader}{action}."

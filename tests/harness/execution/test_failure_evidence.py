@@ -35,6 +35,7 @@ class Mine(DictionaryClient):
     password = parameter("none", env="LOGIN")
     @check
     def all_is_well(self, operations):
+        "Nobody needs asking."
         return None if self.password == "none" else "ask @someone"
 class Local(ClientSystem):
     async def start(self, node):
@@ -66,6 +67,7 @@ def check_failed_run(folder, prefix, phrases):
     (folder.path / "reproducer.toml").write_text("seed = 1")
     report = "\n".join(report_blocks(folder, failure_groups({}, folder.verdict())[0].primary))
     phrases += ['Check "all is well" failed', "`ask @someone`", "self.server.write(key, value)", "- `helper.py`"]
+    assert "finds nothing. Nobody needs asking." in report
     assert [phrase for phrase in phrases if phrase not in report] == []
 
 
