@@ -42,7 +42,7 @@ def test_several_runs_are_all_executed_and_the_worst_is_returned(tmp_path, monke
 
     verdicts, folders = iter(["valid", "unknown", "invalid", "valid"]), {}
 
-    def execute(plan, folder, *_):
+    def execute(plan, folder, *_, **options):
         folders[plan.experiment.seed] = folder
         return {"verdict": next(verdicts)}, False
 

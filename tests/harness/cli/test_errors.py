@@ -114,7 +114,7 @@ def test_an_interrupted_series(
     """The output reports how many runs finished, and an incomplete series is never valid."""
     seeds: list[int | None] = []
 
-    def fake_execute(plan: Plan, *_: object) -> tuple[dict[str, object], bool]:
+    def fake_execute(plan: Plan, *_: object, keep_data: bool) -> tuple[dict[str, object], bool]:
         outcome = outcomes[len(seeds)]
         seeds.append(plan.experiment.seed)
         if outcome is KeyboardInterrupt:

@@ -172,7 +172,9 @@ class FakeRuns:
         self.made: list[tuple[str | None, int | None, str]] = []
         self._interrupted_at = interrupted_at
 
-    def __call__(self, plan: Plan, folder: RunFolder, progress: object, shown: object) -> tuple[dict[str, Any], bool]:
+    def __call__(
+        self, plan: Plan, folder: RunFolder, progress: object, shown: object, keep_data: bool
+    ) -> tuple[dict[str, Any], bool]:
         assert folder.path.is_dir()
         experiment = plan.experiment
         self.made.append((experiment.bug, experiment.seed, experiment.cluster))
