@@ -29,6 +29,7 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 
+REPLAYS: Final = ".replays"
 MEASURED_RUNS: Final = 5
 MIN_FAULT_SHARE: Final = 0.75
 """A run is evidence of a fix only if, of each kind, this share of the failing run's faults took effect."""
@@ -156,8 +157,8 @@ def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results
     """Stores attempts beside the runs, and returns the earlier ones at the same failures."""
     earlier = []
     with suppress(CannotRun, BadInput, OSError):  # the answer then rests on this command's runs
-        (results / ".replays").mkdir(exist_ok=True)
-        with Journal[Attempt](results / ".replays" / f"{digest_of(baselines)}.jsonl", Attempt) as journal:
+        (results / REPLAYS).mkdir(exist_ok=True)
+        with Journal[Attempt](results / REPLAYS / f"{digest_of(baselines)}.jsonl", Attempt) as journal:
             earlier = list(journal.read())
             for attempt in attempts:
                 journal.append(attempt)

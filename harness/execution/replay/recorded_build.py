@@ -11,12 +11,12 @@ from msgspec.structs import replace
 from raftstorm.harness.backends.search_cache import RECORDED_IMAGES, shared_between_runs
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.execution.batch.sequential_runs import run_series
-from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, Attempt, Baseline, attempt_of
+from raftstorm.harness.execution.replay.confirmation import MEASURED_RUNS, REPLAYS, Attempt, Baseline, attempt_of
 from raftstorm.harness.execution.replay.planning import plan_replay
 from raftstorm.harness.run.fingerprint import SETTINGS, Fingerprint, digests_of
 from raftstorm.harness.run.stored_code import trusted_images
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import DEFAULT_ROOT, RunFolder
 
 ENOUGH_FAILURES: Final = 3
 
@@ -29,11 +29,13 @@ def measure_recorded_build(
     scratch: Path,
     echo: Callable[[str], object],
 ) -> list[Attempt]:
-    """Returns the runs that could be made, and says why if there are none. Their directories are not kept."""
+    """Returns the runs that could be made, and says why if there are none."""
     recorded = baselines[0].fingerprint
     has_same_settings = now.settings == recorded.settings  # then --param only repeats a secret
     options = {key: value for key, value in overrides.items() if has_same_settings or key not in SETTINGS}
-    options |= {"results": str(scratch), "name": "recorded-build", "runs": MEASURED_RUNS, "keep": False}
+    results = Path(overrides.get("results", DEFAULT_ROOT), REPLAYS)  # so that none of them becomes `latest`
+    options.pop("name", None)
+    options |= {"results": str(results), "runs": MEASURED_RUNS, "keep": False}
     attempts: list[Attempt] = []
     try:
         plan, _ = plan_replay(source, options, scratch)

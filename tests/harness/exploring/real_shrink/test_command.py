@@ -169,6 +169,17 @@ def test_a_replay_measures_the_recorded_settings_once_and_then_confirms_the_fix(
     command(*shlex.split(out.partition("To find out: raftstorm ")[2]))
     assert "3 of 3 runs before a change of a setting, and in 0 of 2 runs since" in capsys.readouterr().out
     assert [plan.experiment.param[0] for plan in cluster.plans] == ["bug=false", *["bug=true"] * 3, "bug=false"]
+    assert command("runs", "--json") == 0
+    assert ".replays" not in "".join(capsys.readouterr())
+
+
+@pytest.mark.heavy
+def test_another_failure_is_kept_and_named_but_is_no_result(cluster, capsys, monkeypatch):
+    monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
+    monkeypatch.setattr(shrink, "main_failure", lambda _: Sighting(Failure("", "set", "set-full", "duplicated")))
+    assert command(*SHRINK) == 2
+    assert re.search(r"not shrunk: lost.*\n  raftstorm shrink \S+/it-small-other-1", capsys.readouterr().out)
+    assert stored() == ["it", "it-small-other-1"]
 
 
 @pytest.fixture
