@@ -109,14 +109,12 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
             return f"was terminated by signal {self.code - _SIGNALLED} (SIG{_SIGNALS[self.code - _SIGNALLED]})"
         return f"exited with code {self.code}"
 
-    def silent_site(self, log: Sequence[str]) -> str:
-        """Takes the place of `Crash.site` if no error was recognized. An unusual last line may be one all the same.
+    @property
+    def silent_site(self) -> str:
+        """Takes the place of `Crash.site` if the log shows no error.
 
         The text differs on purpose from that of earlier releases, which recognized fewer errors."""
-        if not self.code or self.signalled:
-            return self.how
-        words = last_words(log or self.log)
-        return f"exit code {self.code} " + (f"after logging {words}" if words else "without an error message")
+        return f"exit code {self.code} without an error message" if self.code and not self.signalled else self.how
 
     def crash(self, log: Sequence[str] = ()) -> Crash | None:
         """Returns the reason for the exit. `log` is a longer part of the process's log than its last lines."""
@@ -390,9 +388,15 @@ def _anomaly(exited: ServerExit, nemesis: Sequence[Event], log: Sequence[str], l
         "log_range": [lines_before + 1, lines_before + len(log)],
         "how": exited.how,
         "version_change": _after_upgrade(exited, nemesis).strip(),
-        **(crash.details if crash else {"site": exited.silent_site(log), "frames": []}),
+        **(crash.details if crash else {"site": _unrecognized_site(exited, log), "frames": []}),
     }
     return Anomaly(kind="node-failed", text=exited.describe(_describe_context(exited, nemesis), log), details=details)
+
+
+def _unrecognized_site(exited: ServerExit, log: Sequence[str]) -> str:
+    """If a server gave up, an unusual last line may be its error, whatever its words."""
+    words = last_words(log or exited.log) if exited.code and not exited.signalled else ""
+    return f"exit code {exited.code} after logging {words}" if words else exited.silent_site
 
 
 def _describe_context(exited: ServerExit, nemesis: Sequence[Event]) -> str:

@@ -60,12 +60,12 @@ class ClientErrors:
     client: type[Any]
     logged: set[tuple[str, type]] = field(default_factory=set)
     closing: set[Future[Outcome]] = field(default_factory=set)
-    blocked: dict[Future[Outcome], tuple[str, float]] = field(default_factory=dict)
-    """The abandoned calls that have not returned, each with its node and the time at which it was abandoned."""
     close_bug: BaseException | None = None
     """A programming error in `close`. That method runs in the background, so this is raised when the run ends."""
     nodes: Mapping[str, Node] = field(default_factory=dict)
     """The run's nodes, which every instance of the class can address."""
+    blocked: dict[Future[Outcome], tuple[str, float]] = field(default_factory=dict)
+    """The abandoned calls that have not returned, each with its node and the time at which it was abandoned."""
 
     def describe(self, error: BaseException) -> str:
         description = describe_exception(error, self._packages() - {"raftstorm"})
