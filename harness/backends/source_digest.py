@@ -44,27 +44,33 @@ def digest_of_files(path: Path, *, is_build_context: bool = False) -> str:
     return "" if is_of_host else once_per_search(("digest", path, is_build_context), compute)
 
 
-def ignore_patterns(context: Path) -> list[str]:
-    """Returns the patterns in the .dockerignore of a build context."""
-    with suppress(OSError):
-        lines = map(str.strip, (context / ".dockerignore").read_text(errors="replace").splitlines())
-        return [line for line in lines if line and not line.startswith("#")]
-    return []
+class DockerIgnore:
+    """The .dockerignore of a build context."""
+
+    def __init__(self, context: Path) -> None:
+        from docker.utils.build import PatternMatcher  # slow to import
+
+        lines: list[str] = []
+        with suppress(OSError):
+            lines = (context / ".dockerignore").read_text(errors="replace").splitlines()
+        patterns = [line for line in map(str.strip, lines) if line and not line.startswith("#")]
+        self.has_exceptions = any(each.startswith("!") for each in patterns)
+        self._matcher: Any = PatternMatcher(patterns)  # it needs text, although its annotation asks for a path
+
+    def excludes(self, path: Path) -> bool:
+        return "Dockerfile" not in path.name and bool(self._matcher.matches(str(path)))
 
 
 def _files(root: Path, is_build_context: bool) -> Iterator[Path]:
-    from docker.utils.build import PatternMatcher  # slow to import
-
-    patterns = ignore_patterns(root) if is_build_context else []
-    matcher, has_exceptions = PatternMatcher(patterns), any(each.startswith("!") for each in patterns)
+    ignore = DockerIgnore(root) if is_build_context else None
     queue = [root]
     for path in queue:  # breadth first, so that MAX_FILES cuts off deep trees of dependencies
-        name: Any = str(path.relative_to(root))  # the matcher needs text, although its annotation asks for a path
-        is_ignored = path != root and "Dockerfile" not in path.name and matcher.matches(name)
+        is_ignored = ignore is not None and ignore.excludes(path.relative_to(root))
+        is_pruned = is_ignored and ignore is not None and not ignore.has_exceptions
         with suppress(OSError):
             if not path.is_dir():
                 yield from () if is_ignored else (path,)
-            elif path == root or ((has_exceptions or not is_ignored) and _may_hold_sources(path)):
+            elif path == root or (not is_pruned and _may_hold_sources(path)):
                 queue += sorted(
                     each for each in path.iterdir() if not each.name.startswith(".") and each.suffix != ".log"
                 )

@@ -337,7 +337,7 @@ class RealSession(Session):
         )
 
     def _coverage_phrases(self) -> list[str]:
-        return add_up(self.explorer.totals.real).facts()
+        return add_up(self.explorer.totals.real).facts() if self.explorer.totals.real else []
 
     def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
         return list_lines(bugs, self.store, verbose=self.verbose)

@@ -236,7 +236,7 @@ def shrink_real(
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
                 path.replace(folder.path / path.name)
-            keep_as_test(folder, shrunk.example, shrinker.target, shrunk.rate, shrinker.caveat)
+            keep_as_test(folder, shrunk.example, shrinker.target, shrunk.rate, shrinker.caveat, best_of=shrunk.best_of)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     for other, path in others.items():

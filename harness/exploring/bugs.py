@@ -269,6 +269,7 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     A vague anomaly or an unknown class goes last, because it mostly turns out to be one of the others."""
     sighting, is_unknown = occurrence.sighting, occurrence.key.trigger == triggers.UNKNOWN
     was_tried = any(reduction.failure.symptom == occurrence.failure.symptom for reduction in reductions)
+    was_tried |= any(each.schedule and each.schedule.target.recurs_as(sighting) for each in reductions)
     has_one_suspect = any(each.is_alone and each.after == occurrence.after for each in occurrence.listed.suspects)
     turn = reductions_under(occurrence.heading, reductions)
     return turn, sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect

@@ -11,7 +11,6 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 import docker
-from docker.utils.build import PatternMatcher
 
 from raftstorm.harness.backends.compose import cli
 from raftstorm.harness.backends.compose.project import Project
@@ -20,7 +19,7 @@ from raftstorm.harness.backends.docker.engine import connect
 from raftstorm.harness.backends.docker.image.base import pull
 from raftstorm.harness.backends.docker.image.platforms import find_image
 from raftstorm.harness.backends.search_cache import RECORDED_IMAGES, SEARCH_CACHE, once_per_search
-from raftstorm.harness.backends.source_digest import RESULTS, digest_of, digest_of_files, ignore_patterns
+from raftstorm.harness.backends.source_digest import RESULTS, DockerIgnore, digest_of, digest_of_files
 from raftstorm.harness.errors import CannotRun
 
 BUILD_REPOSITORY: Final = "raftstorm/compose"
@@ -87,7 +86,7 @@ def dockerignore_advice(project: Project) -> list[str]:
         context = Path(build.get("context", ".")).resolve()
         if Path.cwd().is_relative_to(context):
             results = Path.cwd().relative_to(context) / RESULTS
-            if not PatternMatcher(ignore_patterns(context)).matches(f"{results}/runs"):
+            if not DockerIgnore(context).excludes(results / "runs"):
                 file = os.path.relpath(context / ".dockerignore")
                 advice[context] = (
                     f"Add the line `{results}` to {file}, so that stored runs do not slow down your builds."

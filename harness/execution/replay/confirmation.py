@@ -24,7 +24,7 @@ from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.fingerprint import Fingerprint, fingerprint_of
 from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
-from raftstorm.results.nightly.fix_detection import clean_runs_needed
+from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
@@ -55,6 +55,8 @@ class Baseline(msgspec.Struct, frozen=True):
     fingerprint: Fingerprint
     faults: dict[str, int]
     rate: Tally = Tally()
+    best_of: Annotated[int, msgspec.Meta(ge=1, le=100)] = 1
+    """The number of schedules that were measured. The best of several may have been lucky, so they share the risk."""
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -181,11 +183,11 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
     if any(each.shows(baseline) for each in attempts) or (changes and after.failed):
         return Answer(Conclusion.FAILS, changes, before, after)
     obstacle = next(filter(None, (each.obstacle(baseline) for each in attempts)), "")
-    reason, runs_needed = _doubt(bool(changes), before, after, obstacle)
+    reason, runs_needed = _doubt(bool(changes), before, after, obstacle, RISK / baseline.best_of)
     return Answer(Conclusion.NOTHING if reason else Conclusion.GONE, changes, before, after, reason, runs_needed)
 
 
-def _doubt(has_changed: bool, before: Tally, after: Tally, obstacle: str) -> tuple[str, int]:
+def _doubt(has_changed: bool, before: Tally, after: Tally, obstacle: str, risk: float) -> tuple[str, int]:
     """Returns why a failure that did not recur cannot be called gone, and how many more runs would help."""
     if not after.runs:
         return obstacle, 0
@@ -196,7 +198,7 @@ def _doubt(has_changed: bool, before: Tally, after: Tally, obstacle: str) -> tup
         return f"this test's rate on the failing build is unknown: go back to that, and use --runs {MEASURED_RUNS}", 0
     if not before.failed:
         return f"on the failing build too it occurred in {before}: shrink the run to get a more reliable test", 0
-    missing = clean_runs_needed(before.failed, before.runs) - after.runs
+    missing = clean_runs_needed(before.failed, before.runs, risk) - after.runs
     if missing <= 0:
         return "", 0
     luck = f"{plural(after.runs, 'run')} without it may be luck: it occurred in {before} before the change"

@@ -237,7 +237,9 @@ class Reducer:
         if shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0:  # it had failed only by luck
             return reduction
         with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
-            keep_as_test(RunFolder(shrunk.example.path), shrunk.example, shrinker.target, shrunk.rate)
+            keep_as_test(
+                RunFolder(shrunk.example.path), shrunk.example, shrinker.target, shrunk.rate, best_of=shrunk.best_of
+            )
         run = str(shrunk.example.path.relative_to(self.store.folder))
         return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
 

@@ -192,7 +192,7 @@ def lasting(episode: ScriptedEpisode, seconds: float) -> ScriptedEpisode:
     added_s = seconds - (fault.until_s - fault.at_s)
     faults = (replace(fault, until_s=fault.at_s + seconds, end_when=Condition()),)
     loads = (replace(each, at_s=each.at_s + added_s) if each.at_s >= fault.until_s else each for each in episode.loads)
-    kind, length_s = f"{_describe(fault)} for {seconds:g} s", episode.length_s + added_s
+    kind, length_s = f"{episode.kind} (ended after {seconds:g} s)", episode.length_s + added_s
     return ScriptedEpisode(kind, faults, length_s, took_s=length_s + RESUMED_S, loads=tuple(loads))
 
 

@@ -77,6 +77,8 @@ class Shrunk(NamedTuple):
     """All trials of the schedule."""
     needs_strict_power: bool
     """True if the schedule has passed with power failures that lose only what ext4 or XFS can."""
+    best_of: int = 1
+    """One more than the number of other candidates that were measured and found unreliable."""
 
 
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:
@@ -164,7 +166,8 @@ class RealShrinker:
         example = example._replace(schedule=self._schedule(candidate))
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
-        return Shrunk(example.schedule, rate, example, trials, needs_strict_power)
+        rejected = [each for each in self._measurement_trials if each != candidate and not self._is_reliable(each)]
+        return Shrunk(example.schedule, rate, example, trials, needs_strict_power, best_of=len(rejected) + 1)
 
     # Accepting a candidate. Trials are skipped unless they leave time for a number of `reserved_measurements`.
 

@@ -114,13 +114,13 @@ def copy_as_run(trial: FinishedTrial, path: Path, kept_for: Sighting | None = No
 
 
 def keep_as_test(
-    folder: RunFolder, trial: FinishedTrial, target: Target, rate: Rate, caveat: str | None = None
+    folder: RunFolder, trial: FinishedTrial, target: Target, rate: Rate, caveat: str | None = None, *, best_of: int = 1
 ) -> None:
     """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
     run, schedule = folder.run(), trial.schedule
     sighting = target.narrowed_to(trial.reproductions[0].sighting)
     tally = Tally(rate.failed, rate.runs)
-    baseline = msgspec.to_builtins(Baseline(sighting, fingerprint_of(run), trial.outcome.faults, tally))
+    baseline = msgspec.to_builtins(Baseline(sighting, fingerprint_of(run), trial.outcome.faults, tally, best_of))
     head = [f"Reproduces: {sighting.title}. Trigger: {schedule.recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")

@@ -60,7 +60,7 @@ def conclusions(seed):
     cluster = Cluster(lambda each: run([mine, other], each, rng), recording, budget_s=900, target=Target(target))
     if shrunk := cluster.shrinker.shrink():
         assert mine.fault in shrunk.schedule.script.kinds
-        baseline = Baseline(target, OLD, {}, Tally(*shrunk.rate[:2]))
+        baseline = Baseline(target, OLD, {}, Tally(*shrunk.rate[:2]), shrunk.best_of)
         changes = {"none": ([mine, other], OLD), "the other bug": ([mine], NEW), "this bug": ([other], NEW)}
         for name, (bugs, build) in changes.items():
             yield name, confirm(bugs, shrunk.schedule, baseline, build, rng)
