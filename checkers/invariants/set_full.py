@@ -39,6 +39,7 @@ from raftstorm.checkers.verdict import Result
 GUARANTEE: Final = "Added elements stay until they are removed, and reads contain no unexpected or duplicate elements."
 STRICT: Final = " A read that begins after an add was acknowledged sees it."
 MAX_WORST: Final = 8
+LAST_ROUNDS: Final = 10
 
 
 @dataclass(frozen=True)
@@ -61,6 +62,8 @@ class SetFull:
             held: Collection[Hashable] = ()
             if self.linearizable and is_healed:  # the node that was read last may lack an element that most nodes have
                 held = _held_by_most_nodes(operations, since=nemesis[-1].index)
+            elif is_healed:
+                held = _held_by_some_replica(operations, since=nemesis[-1].index)
             outcomes = Outcomes(observations, held)
             tally.count(key, observations, outcomes)
             reporter = _Reporter(findings, key, observations, outcomes)
@@ -94,10 +97,17 @@ def _held_by_most_nodes(operations: Iterable[Operation], since: int) -> set[Hash
     return {element for element, count in holders.items() if count > len(last_reads) / 2}
 
 
+def _held_by_some_replica(operations: Iterable[Operation], since: int) -> set[Hashable]:
+    """Returns the elements in the last rounds of final reads. If another replica lacks one, it has not converged."""
+    reads = [op for op in operations if op.invoked > since and op.invoke.final and isinstance(op.value, list)]
+    last_rounds = reads[-LAST_ROUNDS * len({op.node for op in reads}) :]
+    return {canonical(element) for read in last_rounds for element in read.value}
+
+
 class Outcomes:
     """The classification of a set's elements, stored as boolean masks indexed by element id.
 
-    The `held` elements are those that most nodes still have. They are not lost, even if the last read lacks them."""
+    The `held` elements are those that other nodes still have. They are not lost, even if the last read lacks them."""
 
     def __init__(self, observations: SetObservations, held: Iterable[Hashable] = ()) -> None:
         ids = observations.numbers

@@ -117,7 +117,7 @@ class SlowPeer(Dimension):
 class Replica(Dimension):
     """A replica stops applying updates shortly before the first fault, and catches up some time after it, or never."""
 
-    anomalies = ("diverged", "not-converged", "lost", "wrong-final-value", "not-linearizable")
+    anomalies = ("diverged", "not-converged", "wrong-final-value", "not-linearizable")
     copy, until_s = None, inf
 
     def __init__(self, case, world):

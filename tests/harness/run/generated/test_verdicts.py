@@ -112,6 +112,12 @@ def test_the_final_reads_of_old_keys_come_before_any_update_and_stay_their_last_
     assert max(op.returned for op in later if op.key in old_keys) < first_update.invoked
 
 
+@pytest.mark.heavy
+def test_an_element_that_one_replica_behind_a_proxy_still_has_is_not_lost():
+    case = replace(HEALTHY, seed=3, shape="one node", workloads=("set",))
+    assert {each["kind"] for each in run_case(case, dimensions.BehindProxy).verdict["anomalies"]} == {"not-converged"}
+
+
 def system_whose_writes(raise_error):
     """After the first fault, `raise_error` is called before each write."""
 
