@@ -15,7 +15,7 @@ from itertools import groupby
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.cluster.responses import is_write
+from raftstorm.checkers.cluster.responses import READS_IN_A_ROW, is_write
 from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.formatting.operation_text import value
 from raftstorm.checkers.history import History, Operation
@@ -25,7 +25,6 @@ from raftstorm.checkers.operations.per_key import by_key
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Once faults and writes have ended, all nodes return the same value for each key."
-READS_IN_A_ROW: Final = 5
 
 
 def is_final(op: Operation) -> bool:
@@ -45,7 +44,11 @@ def convergence_time_s(history: History) -> float | None:
     """Returns the time from healing until all nodes were seen to agree, or None if they never were."""
     restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), len(history.events))
     before = [op for op in history.operations if op.invoked < restart]
-    reads = settled_reads(before)
+    first_final = next((op.invoked for op in before if is_final(op)), restart)
+    probed = next(
+        (op.invoked for op in before if op.invoked > first_final and op.invoke.probe and is_write(op)), restart
+    )
+    reads = settled_reads(op for op in before if op.invoked < probed)  # the probes' keys have a wait of their own
     nodes = {op.completion.node for op in before if is_final(op) and op.completion}
     if not reads:
         return None

@@ -21,6 +21,8 @@ CLIENT_BUG: Final = "exception"
 TIMEOUTS: Final = ("timeout", "no-hello", "abandoned")
 NOT_CONNECTED: Final = ("connect", "connection-refused", "no-hello")
 """The errors of requests that never left the client."""
+READS_IN_A_ROW: Final = 5
+"""A node may have several replicas behind it, so it takes this many reads to show its final value."""
 RECENT_WRITES: Final = 100
 STALL_IN_GAPS: Final = 10
 STALL_NS: Final = (250_000_000, 1_000_000_000)

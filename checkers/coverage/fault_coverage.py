@@ -123,7 +123,8 @@ def _explain_ineffective(rows: Sequence[Mapping[str, Any]], history: History) ->
         if row["reason"] == NO_TRAFFIC:
             idle_kinds.append(row["kind"])
         elif row["asked"]:
-            reasons.append(f"no {row['kind']} took effect out of {row['asked']} requested ({row['reason']})")
+            reason = row["reason"] or "the injection did not finish"
+            reasons.append(f"no {row['kind']} took effect out of {row['asked']} requested ({reason})")
         else:
             reasons.append(f"no {row['kind']} was started: {_why_not_started(history)}")
     if idle_kinds:

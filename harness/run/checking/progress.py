@@ -209,7 +209,8 @@ class ProgressCheck:
         if any(pause.until_ns > self._main_end_ns for pause in self._backlog.pauses):
             return 0.0
         healed_ns = max(self._main_end_ns, self._backlog.quiet.since_ns or 0)
-        last_advance_ns = self._backlog.advanced.earliest
+        of_load = (seen for accepted, seen in self._backlog.latencies_ns if accepted <= self._main_end_ns)
+        last_advance_ns = min(self._backlog.advanced.earliest, max(of_load, default=0))
         return (last_advance_ns - healed_ns) / NS
 
 

@@ -14,12 +14,11 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.responses import is_redirected
+from raftstorm.checkers.cluster.responses import READS_IN_A_ROW, is_redirected
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.canonical_json import comparable
 from raftstorm.checkers.operations.key_access import Key
 from raftstorm.checkers.operations.operation import Operation, operation
-from raftstorm.checkers.replica_agreement import READS_IN_A_ROW
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS

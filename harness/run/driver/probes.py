@@ -202,6 +202,8 @@ class Probes:
                 route.due_ns = event.time + RETRY_NS
             if route.failures >= FAILURES_PER_KEY:
                 self.use_new_keys(route)
+        elif route.is_generated and written_keys(event):  # the key works, and a cas needs what it now holds
+            route.failures = 0
 
     def _remember(self, invoke: Event) -> None:
         for key in [invoke.key] if invoke.f in REMOVALS else read_keys(invoke):
