@@ -61,6 +61,7 @@ from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.clock_drift import verify_drift
 from raftstorm.harness.run.config.plan import Plan, supported_variants
 from raftstorm.harness.run.driver.coordinator import Coordinator, Environment, wait_leader
+from raftstorm.harness.run.driver.final_restart import RestartFailed
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
@@ -482,7 +483,7 @@ class Runner:
         try:
             async with cutoff:
                 await coordinator.run(self._before_final_restart)
-        except (StartFailed, HealFailed):
+        except (StartFailed, HealFailed, RestartFailed):
             self._failed_to_recover = True
             raise
         except TimeoutError:
