@@ -140,6 +140,8 @@ def _read_back(history: History, run: RunOutline) -> Iterator[CoverageNote]:
     elif without_final_read:  # releases before 0.3 did not read retired keys again
         consequence = "so a later loss would not show."
         yield unread_gap(without_final_read, "Only reads before the final ones saw", consequence, harmless=True)
+    elif any(step.name == FINAL_READS and not step.done for step in run.steps):
+        return  # a queue, for example, may have been emptied only in part
     elif any(op.outcome is EventType.OK and written_keys(op.invoke) for op in history.operations):
         yield "Every written key was read at the end."
 

@@ -16,6 +16,8 @@ SEARCH_CACHE: Final[ContextVar[dict[str, Any] | None]] = ContextVar("search cach
 """It is None outside a search or a series of runs."""
 RECORDED_IMAGES: Final = "recorded images"
 """The key under which the cache may have each service's image id, to be used instead of building or pulling."""
+BUILDS_VARIABLE: Final = "RAFTSTORM_BUILDS"
+"""The runs of a night are processes of their own. This names a directory in which they note what they have built."""
 
 
 @contextmanager

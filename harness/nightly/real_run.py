@@ -12,6 +12,7 @@ The *lag* of a child is how late this process woke up while it waited, which sho
 
 from __future__ import annotations
 
+import atexit
 import os
 import re
 import shlex
@@ -22,13 +23,15 @@ import time
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
+from functools import cache
 from itertools import chain
 from pathlib import Path
-from tempfile import TemporaryFile
+from tempfile import TemporaryFile, mkdtemp
 from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.machine_load import CpuMeter
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED
@@ -116,11 +119,12 @@ def _timeout_s(run: PlannedRun) -> float:
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
     """Runs a raftstorm command with --json, measuring this machine's scheduling lag while waiting for it."""
     command = python_argv("-m", "raftstorm.harness.cli.child_process", *arguments, "--json")
+    environment = {**os.environ, BUILDS_VARIABLE: _notes_of_builds()}
     lags_ms = [0.0]
     with TemporaryFile() as stdout, TemporaryFile() as stderr:
         # The new session keeps Ctrl-C away from the child: the parent decides when it stops.
         process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True
+            command, stdin=subprocess.DEVNULL, stdout=stdout, stderr=stderr, start_new_session=True, env=environment
         )
         while (exit_code := process.poll()) is None:
             if should_abort():
@@ -131,6 +135,13 @@ def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> Chi
             lags_ms.append(1000 * (time.monotonic() - wake_s))
         lag_p99_ms = sorted(lags_ms)[int(0.99 * len(lags_ms))]
         return ChildResult(exit_code, _last_line(stdout), _last_line(stderr), lag_p99_ms)
+
+
+@cache
+def _notes_of_builds() -> str:
+    directory = mkdtemp(prefix="raftstorm_builds_")
+    atexit.register(shutil.rmtree, directory, ignore_errors=True)
+    return directory
 
 
 def _abort(process: subprocess.Popen[bytes]) -> None:

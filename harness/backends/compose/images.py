@@ -18,7 +18,7 @@ from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.docker.engine import connect
 from raftstorm.harness.backends.docker.image.base import pull
 from raftstorm.harness.backends.docker.image.platforms import find_image
-from raftstorm.harness.backends.search_cache import RECORDED_IMAGES, SEARCH_CACHE, once_per_search
+from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, RECORDED_IMAGES, SEARCH_CACHE, once_per_search
 from raftstorm.harness.backends.source_digest import RESULTS, DockerIgnore, digest_of, digest_of_files
 from raftstorm.harness.errors import CannotRun
 
@@ -127,8 +127,28 @@ def _build(project: Project, progress: Callable[[str], object]) -> dict[str, str
             builder.setdefault(spec["image"], name)
         secrets = {key: value for name in specs for key, value in project.services[name].build_secrets.items()}
         builds = {name: specs[name] for name in sorted(builder.values())}
-        once_per_search(("build", builds), lambda: cli.build(builds, progress, secrets))
+        once_per_search(
+            ("build", builds), lambda: _once_per_night(project, builds, lambda: cli.build(builds, progress, secrets))
+        )
     return {name: spec["image"] for name, spec in specs.items()}
+
+
+def _once_per_night(project: Project, builds: Mapping[str, Any], build: Callable[[], object]) -> None:
+    """Builds, unless an earlier run of this night has built the present images from the present files."""
+    if (directory := os.environ.get(BUILDS_VARIABLE)) is None:
+        build()
+        return
+    sources = source_digests(project)["sources"]
+
+    def note() -> Path:
+        with closing(connect()) as client:
+            images = [find_image(client, spec["image"], spec.get("platform")) for spec in builds.values()]
+        return Path(directory, digest_of([builds, sources, [image and image["Id"] for image in images]]))
+
+    if not note().exists():
+        build()
+        with suppress(OSError):
+            note().touch()
 
 
 def _obtain(
