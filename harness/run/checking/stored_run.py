@@ -172,7 +172,10 @@ def _with_recovery(
     if outline.overloaded:
         results = [excuse_slow_recovery(result) for result in results]
     crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
-    if unrecovered := check_final_recovery(recording, outline, max_recovery_s, crashed):
+    unrecovered = check_final_recovery(recording, outline, max_recovery_s, crashed)
+    # A store that drops its writes fails every comparison too. That is no second failure.
+    only_mismatches = unrecovered and {each.details.get("error") for each in unrecovered.anomalies} == {"mismatch"}
+    if unrecovered and not (only_mismatches and any(result.anomalies for result in results)):
         if any(anomaly.kind == NO_RECOVERY for anomaly in unrecovered.anomalies):
             results = [without_endless_recoveries(result) for result in results]
         results = [*results, unrecovered]

@@ -68,7 +68,7 @@ def _is_false(case, anomaly):
     if case.replicates_later:
         return anomaly["kind"] not in ("lost", "diverged", "not-converged")
     if bad.how == "no effect":
-        return anomaly["checker"] == "recovery" and details.get("operations") != ["cas"]  # that never matches again
+        return anomaly["checker"] == "recovery"
     if bad.how in ("work stops", "replica stops"):
         return anomaly["kind"] != "stalled"
     blames_other_node = bad.node is not None and details.get("node") != bad.node
