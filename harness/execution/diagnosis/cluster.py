@@ -149,7 +149,7 @@ class _Diagnosis:
             yield check
         statuses = [status for status in self.monitor.view().values() if status and not status.groups]
         if any(each.role == "follower" for each in statuses) and not any(each.applied for each in statuses):
-            found = "status() has none; with `commit` and `applied`, a run notices a follower that never catches up"
+            found = "0 or missing in status(); with `commit` and `applied`, a run notices a follower that stays behind"
             yield Check("applied", None, found)
         async for check in check_roles(self._view(), self.monitor.leadership):
             yield check

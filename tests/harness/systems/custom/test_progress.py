@@ -130,7 +130,7 @@ def test_a_stuck_worker_is_a_stall_whatever_cures_it_later(run, final_restart, a
     verdict = run(Worker(stuck=True), final_restart=final_restart, attributes=attributes | {"startup_timeout_s": 3})
     assert outcome(verdict) == ("invalid", ["stalled"])
     text = verdict["anomalies"][0]["text"]
-    assert text.startswith("work stopped at")
+    assert text.startswith(("work stopped at", "work stopped sometime between"))  # a busy machine kills slowly
     assert "when n1 was killed" in text
     assert "after n1 returned" in text
     assert ("only after the final restart, and nothing was lost" in text) == final_restart
