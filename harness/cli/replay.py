@@ -69,9 +69,9 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
             unmeasured = [each for each in unexpected or baselines if answer(each, attempts, earlier).lacks_rate]
             if unmeasured and is_complete:
                 now, say = attempts[-1].fingerprint, partial(echo, err=True)
-                measured = measure_recorded_build(source.folder, unmeasured, now, overrides, Path(scratch), say)
-                remember(measured, baselines, results)
-                earlier += measured
+                for measured in measure_recorded_build(source.folder, unmeasured, now, overrides, Path(scratch), say):
+                    remember([measured], baselines, results)  # at once, so that an interrupt does not lose it
+                    earlier.append(measured)
             comparison = with_answers(comparison, baselines, verdicts, attempts, earlier)
     echo("\n".join(["", *comparison.lines(command_again("replay", source.path, overrides))]), err=as_json)
     if as_json:

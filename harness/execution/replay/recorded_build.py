@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Final
 
@@ -28,8 +28,8 @@ def measure_recorded_build(
     overrides: Mapping[str, Any],
     scratch: Path,
     echo: Callable[[str], object],
-) -> list[Attempt]:
-    """Returns the runs that could be made, and says why if there are none."""
+) -> Iterator[Attempt]:
+    """Yields the runs that could be made, and says why if there are none."""
     recorded = baselines[0].fingerprint
     has_same_settings = now.settings == recorded.settings  # then --param only repeats a secret
     options = {key: value for key, value in overrides.items() if has_same_settings or key not in SETTINGS}
@@ -48,10 +48,12 @@ def measure_recorded_build(
         echo(f"\nmeasuring how often the recorded build fails, in up to {MEASURED_RUNS} runs")
         with shared_between_runs({RECORDED_IMAGES: images}):
             for _, verdict in run_series(plan):
+                if verdict.get("interrupted"):  # counting only those that had failed already would raise the rate
+                    return
                 attempts.append(replace(attempt_of(verdict), fingerprint=restored))
+                yield attempts[-1]
                 echo(f"the recorded build: {verdict['verdict']}")
                 if all(sum(each.shows(baseline) for each in attempts) >= ENOUGH_FAILURES for baseline in baselines):
                     break
     except (RaftstormError, StoreError) as error:
         echo(f"The recorded build cannot be measured: {error}")
-    return attempts

@@ -68,9 +68,11 @@ def test_a_search_cell_stores_the_run_that_it_found(monkeypatch: pytest.MonkeyPa
     create_local(explore="5s", nemesis="pause")
     change("Break reads", "# READ", "return -1")
     assert command("nightly", "night.toml") == 1
-    failure = only_failure()
-    assert failure["command"].startswith("raftstorm replay ")
-    assert (LATEST / failure["artifact"] / "report.html").exists()
+    failures = json.loads((LATEST / "night.json").read_text())["found"]
+    assert len(failures) in (1, 2)  # if the pause begins in time, keys that are first read after it have that trigger
+    for failure in failures:
+        assert failure["command"].startswith("raftstorm replay ")
+        assert (LATEST / failure["artifact"] / "report.html").exists()
     assert "**Not shrunk:** no time" in (LATEST / "summary.md").read_text()
 
 
