@@ -14,7 +14,7 @@ into the final reads.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
@@ -68,6 +68,7 @@ class Interpreter:
             self._threads.append(_Thread(self, world, factory, concurrency, log, nemesis))
         self._processes = tuple(thread.process for thread in self._threads)
         self._all_threads = self._free = (1 << len(self._threads)) - 1
+        self._reserved = 0
         self._generator: Generator = lift(None)
         self._seed = world.random("generator").getrandbits(64)
         self._issued = 0
@@ -136,6 +137,12 @@ class Interpreter:
         """Returns the processes of these threads that could take an operation now."""
         free = threads if self._running and not self._stopping else ()
         return [int(self._processes[thread]) for thread in free if self._free >> thread & 1]
+
+    def reserve(self, processes: Iterable[int]) -> None:
+        """Keeps the threads of these processes from the generator, until the next call names others."""
+        before, self._reserved = self._reserved, sum({1 << process % self.concurrency for process in processes})
+        if before & ~self._reserved:
+            self.changed()
 
     def interject(self, invocation: Invocation) -> None:
         """Issues an operation to a free process, without the knowledge of the generator."""
@@ -218,7 +225,7 @@ class Interpreter:
 
     async def _wait(self, until: int | None) -> None:
         """Waits until the state changes or the given run time, in nanoseconds, is reached."""
-        if until is None and not self.in_flight and not self._changed:
+        if until is None and not (self.in_flight or self._reserved or self._changed):
             raise GeneratorStuck(f"the generator is pending and nothing is in flight: {self._generator}")
         if not self._changed:
             await self._sleep(until)
@@ -240,8 +247,8 @@ class Interpreter:
             self._wake = None
 
     def _context(self) -> Context:
-        rng = Rng(self._seed, self._issued)
-        return Context(self._world.now(), self._free, self._all_threads, self._processes, self.concurrency, rng)
+        rng, free = Rng(self._seed, self._issued), self._free & ~self._reserved
+        return Context(self._world.now(), free, self._all_threads, self._processes, self.concurrency, rng)
 
     # Callbacks from the threads.
 

@@ -7,7 +7,7 @@ workload's checkers understand, and they overwrite nothing. A particular key is 
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
 from itertools import count, product
 from math import gcd
@@ -25,6 +25,7 @@ from raftstorm.harness.plugins.generator import Context, Generator, Rng
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.progress_wait import wait_while
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.rereads import read_of
 from raftstorm.harness.run.driver.workload_mix import FIRST_PROBE_KEY, WorkloadMix, is_probe_key
@@ -72,6 +73,8 @@ class Probes:
         self._first_keys = count(FIRST_PROBE_KEY, KEYS_PER_GENERATOR)
         self.routes = [Route(workload, node) for workload, node in product(self._workloads, self._nodes)]
         self._in_flight: dict[int | str, Route] = {}
+        self._awaited: set[int] = set()
+        """The busy processes that could have sent a probe of the current round."""
         self._reads: defaultdict[str, dict[Key, Event]] = defaultdict(dict)
         """For each workload, the invocation of the last read of each key. A dequeue counts as one."""
         self._numbers: defaultdict[Key, set[int]] = defaultdict(set)
@@ -106,6 +109,20 @@ class Probes:
             if read.read in ("linearizable", "lease") and not is_probe_key(key)
         ]
 
+    async def in_rounds(self, probe: Callable[[], Awaitable[bool]], timeout_s: float) -> None:
+        """Calls `probe` until it returns False. Probes go before the load, which may leave no process free."""
+
+        async def one_round() -> bool:
+            self._awaited.clear()
+            goes_on = await probe()
+            self._interpreter.reserve(self._awaited)
+            return goes_on
+
+        try:
+            await wait_while(self._world, one_round, timeout_s)
+        finally:
+            self._interpreter.reserve(())
+
     async def prepare(self, route: Route) -> bool:
         """Finds a free process for the route's next probe. Returns False if there is none, or it is too early.
 
@@ -119,7 +136,9 @@ class Probes:
         if free and not own:  # a process's successor belongs to another node
             await self._interpreter.replace_process(self._rng().choice(free))
         usable = [process for process in own if process in free]
-        if usable and route.process not in usable:
+        if not usable:
+            self._awaited.update(own or processes)
+        elif route.process not in usable:
             route.process = usable[0]
         return bool(usable)
 

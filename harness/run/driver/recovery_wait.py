@@ -28,7 +28,7 @@ from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.probes import Probes, Route
-from raftstorm.harness.run.driver.progress_wait import MIN_POLL_INTERVAL_S, wait_while
+from raftstorm.harness.run.driver.progress_wait import MIN_POLL_INTERVAL_S
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
@@ -136,7 +136,7 @@ class RecoveryWait:
                     send_next(route)
             return bool(routes) and not is_stopped()
 
-        await wait_while(self._world, probe, self._terms.limit_s)
+        await self._probes.in_rounds(probe, self._terms.limit_s)
         self._tried |= sent
 
     async def between_faults(self) -> bool:
@@ -169,7 +169,7 @@ class RecoveryWait:
             await self._probe(updates, (), only_reads=False)
             return tolerance.current is loss and loss.stopped_s < seconds
 
-        await wait_while(self._world, probe, 2 * seconds)
+        await self._probes.in_rounds(probe, 2 * seconds)
         return loss.stopped_s < seconds
 
     async def until_readable(self, timeout_s: float = inf) -> bool:
@@ -285,7 +285,7 @@ class RecoveryWait:
             await self._probe(remaining, silent.keys() - excused, only_reads=only_reads)
             return True
 
-        await wait_while(self._world, probe, min(timeout_s, MAX_LIMITS * self._terms.limit_s))
+        await self._probes.in_rounds(probe, min(timeout_s, MAX_LIMITS * self._terms.limit_s))
         return remaining
 
     async def _probe(self, services: Sequence[Service], silent: Collection[Service], *, only_reads: bool) -> None:

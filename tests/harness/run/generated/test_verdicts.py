@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import replace
+from itertools import pairwise
 from math import inf
 from random import Random
 
@@ -89,6 +90,21 @@ def test_a_timeout_that_is_too_short_for_reconnecting_does_not_end_the_schedule(
     faults = (Fault("kill", "n1", 4, 1), Fault("kill", "n1", 6, 1))
     outcome = run_case(Case(1, shape, ("set",), faults, waits=True, reconnect_s=1))
     assert (outcome.verdict["verdict"], outcome.verdict["faults"][0]["effective"]) == ("valid", 2)
+
+
+@pytest.mark.heavy
+def test_a_load_that_leaves_no_process_free_does_not_delay_the_next_fault():
+    class Saturated(dimensions.Dimension):
+        class session(Session):
+            async def request(self, method, key):
+                await self.system.world.sleep(0.1)
+                return await super().request(method, key)
+
+    faults = tuple(Fault("kill", node, 2 * turn, 1) for turn, node in enumerate(["n1", "n2", "n3"], start=1))
+    outcome = run_case(replace(HEALTHY, faults=faults, waits=True), Saturated, rate=0, ops_per_key=20)
+    times_s = [event.time / 1e9 for event in outcome.history.nemesis if event.f == "kill"]
+    assert (outcome.verdict["verdict"], len(times_s)) == ("valid", 12)
+    assert max(later - earlier for earlier, later in pairwise(times_s)) < 4
 
 
 def test_probes_overwrite_no_key_before_its_last_final_read():
