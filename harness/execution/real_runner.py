@@ -60,8 +60,9 @@ from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.clock_drift import verify_drift
 from raftstorm.harness.run.config.plan import Plan, supported_variants
-from raftstorm.harness.run.driver.coordinator import Coordinator, Environment, wait_leader
+from raftstorm.harness.run.driver.coordinator import Coordinator, Environment
 from raftstorm.harness.run.driver.final_restart import RestartFailed
+from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress

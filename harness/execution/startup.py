@@ -6,17 +6,15 @@ A fault that begins while members are still joining tests a smaller cluster than
 from __future__ import annotations
 
 from functools import partial
-from typing import Final
 
 from raftstorm.harness.errors import StartFailed
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.plugins.backend import Cluster
 from raftstorm.harness.plugins.system import UNAVAILABLE, System, traits
-from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S, describe_nodes
+from raftstorm.harness.run.driver.coordinator import LEADER_DEADLINE_S
+from raftstorm.harness.run.driver.readiness import describe_nodes
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.world import World
-
-POLL_S: Final = 0.05
 
 
 def startup_timeout_s(system: System) -> float:
@@ -57,4 +55,4 @@ async def wait_whole(world: World, monitor: Monitor, timeout_s: float) -> str | 
             return None
         if world.now() > began + timeout_s * 1e9:
             return problem or f"a leader is missing: {describe_nodes(monitor)}"
-        await world.sleep(POLL_S)
+        await monitor.wait_for_polls(began)

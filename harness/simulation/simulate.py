@@ -33,9 +33,9 @@ from raftstorm.harness.run.driver.coordinator import (
     Coordinator,
     Environment,
     Interrupted,
-    wait_leader,
 )
 from raftstorm.harness.run.driver.final_restart import RestartFailed, wants_final_restart
+from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.replica_comparison import States
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -230,7 +230,13 @@ class Simulation:
         world, cluster = self._world, self.cluster
         system = SimulatedSystem(cluster)
         monitor = Monitor(
-            world, system, cluster.nodes, self._on_status, wall_base_ns=WALL_BASE_NS, topology=self._plan.topology
+            world,
+            system,
+            cluster.nodes,
+            self._on_status,
+            wall_base_ns=WALL_BASE_NS,
+            topology=self._plan.topology,
+            is_simulated=True,
         )
         liveness = LivenessMonitor(cluster, partial(self._record_violation, "liveness"))
         cluster.start()

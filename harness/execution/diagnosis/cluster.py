@@ -44,7 +44,7 @@ from raftstorm.harness.plugins.system import (
     traits,
 )
 from raftstorm.harness.run.config.plan import Plan, find_limitations
-from raftstorm.harness.run.driver.coordinator import describe_status
+from raftstorm.harness.run.driver.readiness import describe_status
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.server import log_tail

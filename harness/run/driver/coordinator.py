@@ -38,13 +38,14 @@ from raftstorm.harness.plugins.fault import FaultKind, any_declares
 from raftstorm.harness.plugins.generator import Generator
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
-from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, Status, System, traits
+from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, System, traits
 from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
+from raftstorm.harness.run.driver.readiness import describe_nodes, wait_leader
 from raftstorm.harness.run.driver.real_steps import RealSteps
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S, recovery_terms
@@ -73,7 +74,6 @@ CATCH_UP_S: Final = 30.0
 FINAL_READS_S: Final = 30.0
 HANG_MARGIN_S: Final = 5.0
 """The polls of a server that hangs must cover the recovery limit, and each takes a while to fail."""
-POLL_INTERVAL_S: Final = 0.05
 
 MAIN_PHASE: Final = "the rest of the main phase"
 HEALING: Final = "healing"
@@ -506,7 +506,7 @@ class Coordinator:
                 log.warning("not every node caught up within %g s: %s", seconds, describe_nodes(self._monitor))
                 self._skip(f"after {seconds:g} s, {describe_nodes(self._monitor)}", CATCHING_UP)
                 return
-            await self._world.sleep(POLL_INTERVAL_S)
+            await self._monitor.wait_for_polls(began)
         if self.caught_up:  # a success after the final restart does not undo a timeout after healing
             self.steps[CATCHING_UP].done = True
 
@@ -577,36 +577,3 @@ class Coordinator:
 
 def _log(message: str, error: BaseException | None) -> None:
     log.error("%s: %r", message, error, exc_info=error)
-
-
-async def wait_leader(world: World, monitor: Monitor, seconds: float, since_ns: int | None = None) -> None:
-    """Waits for a leader, counting from now or `since_ns`. On timeout, raises StartFailed with each node's status."""
-    deadline = (since_ns or world.now()) + int(seconds * 1e9)
-    while not monitor.is_ready():
-        monitor.raise_error()
-        if world.now() > deadline:
-            raise StartFailed(_describe_not_ready(monitor, seconds), "ready")
-        await world.sleep(POLL_INTERVAL_S)
-
-
-def _describe_not_ready(monitor: Monitor, seconds: float) -> str:
-    reports_error = any(status is not None and status.detail for status in monitor.view().values())
-    expects_leader = monitor.has_one_leader or monitor.leadership.reports_roles
-    if reports_error or not expects_leader:
-        return f"The cluster did not become ready within {seconds:g} s: {describe_nodes(monitor)}."
-    for name, group in monitor.leadership.groups().items():
-        if not group.leaders:
-            return f"No leader was elected in group {name} within {seconds:g} s: {describe_nodes(monitor, name)}."
-    return f"No leader was elected within {seconds:g} s: {describe_nodes(monitor)}."
-
-
-def describe_nodes(monitor: Monitor, group: str | None = None) -> str:
-    statuses = monitor.view() if group is None else monitor.leadership.group_statuses()[group]
-    return ", ".join(f"{name} {describe_status(status)}" for name, status in statuses.items())
-
-
-def describe_status(status: Status | None) -> str:
-    if status is None:
-        return "does not answer"
-    term = f" in term {status.term}" if status.term else ""
-    return f"is {status.role}{term}" + (f" ({status.detail})" if status.detail else "")

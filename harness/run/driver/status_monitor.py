@@ -23,6 +23,7 @@ from raftstorm.harness.world import Task, World
 
 INTERVAL_S = 0.5
 FAST_INTERVAL_S = 0.05
+SHORT_WAIT_NS = 3_000_000_000
 TIMEOUT_S = 1.0
 MAX_SAMPLE_AGE_NS = 2_000_000_000
 """Older samples are considered stale."""
@@ -56,8 +57,9 @@ class Monitor:
         *,
         wall_base_ns: int,
         topology: Topology | None = None,
+        is_simulated: bool = False,
     ) -> None:
-        self._world = world
+        self._world, self._is_simulated = world, is_simulated
         self._system = system
         self._nodes = nodes
         supporting = [] if topology is None else topology.supporting_nodes
@@ -67,6 +69,7 @@ class Monitor:
         self._tasks: list[Task[None]] = []
         self._samples: dict[str, StatusSample] = {}
         self._fast_until = 0
+        self._fast_tasks: dict[str, Task[None]] = {}
         self._discovery_until: int | None = None
         self._error: Exception | None = None
         self.leadership = Leadership(world, system, nodes, self.view)
@@ -142,16 +145,23 @@ class Monitor:
             return None
         return _disagreement({name: status for name, status in known.items() if status.role != SUPPORTING}, at_least)
 
+    async def wait_for_polls(self, waiting_since_ns: int) -> None:
+        """Pauses a loop that waits for a status. A short wait would mostly consist of the usual interval, so polls are
+        faster at first, except in a simulation, where waiting costs nothing."""
+        if not self._is_simulated and self._world.now() < waiting_since_ns + SHORT_WAIT_NS:
+            self.poll_faster(2 * FAST_INTERVAL_S)
+        await self._world.sleep(FAST_INTERVAL_S)
+
     def poll_faster(self, seconds: float) -> None:
         """Polls the replicas at a higher rate for the next `seconds`."""
         now = self._world.now()
         already_fast, self._fast_until = self._fast_until > now, now + int(seconds * 1e9)
-        if not already_fast:
-            self._tasks += [
-                self._world.spawn(self._watch_fast(node), name=f"closely-{node.name}")
-                for node in self._nodes
-                if node.name not in self._supporting
-            ]
+        for node in () if already_fast else self._nodes:
+            # A task may outlast its period in a slow poll. Stored simulations then started a second one.
+            is_watched = node.name in self._fast_tasks and not self._fast_tasks[node.name].done()
+            if node.name not in self._supporting and (self._is_simulated or not is_watched):
+                self._fast_tasks[node.name] = self._world.spawn(self._watch_fast(node), name=f"closely-{node.name}")
+                self._tasks.append(self._fast_tasks[node.name])
 
     async def _watch_fast(self, node: Node) -> None:
         while self._world.now() < self._fast_until:

@@ -19,7 +19,8 @@ from raftstorm.harness.plugins.topology import Topology, TopologyNode
 from raftstorm.harness.run.checking import stored_run
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.driver.coordinator import Coordinator, Environment, wait_leader
+from raftstorm.harness.run.driver.coordinator import Coordinator, Environment
+from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.schedules import Bounds, read_script

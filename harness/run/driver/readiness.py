@@ -1,0 +1,42 @@
+"""Waits until the status polls show a cluster that can serve, and otherwise says what they show."""
+
+from __future__ import annotations
+
+from raftstorm.harness.errors import StartFailed
+from raftstorm.harness.plugins.system import Status
+from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.world import World
+
+
+async def wait_leader(world: World, monitor: Monitor, seconds: float, since_ns: int | None = None) -> None:
+    """Waits for a leader, counting from now or `since_ns`. On timeout, raises StartFailed with each node's status."""
+    began = world.now()
+    deadline = (since_ns or began) + int(seconds * 1e9)
+    while not monitor.is_ready():
+        monitor.raise_error()
+        if world.now() > deadline:
+            raise StartFailed(_describe_not_ready(monitor, seconds), "ready")
+        await monitor.wait_for_polls(began)
+
+
+def _describe_not_ready(monitor: Monitor, seconds: float) -> str:
+    reports_error = any(status is not None and status.detail for status in monitor.view().values())
+    expects_leader = monitor.has_one_leader or monitor.leadership.reports_roles
+    if reports_error or not expects_leader:
+        return f"The cluster did not become ready within {seconds:g} s: {describe_nodes(monitor)}."
+    for name, group in monitor.leadership.groups().items():
+        if not group.leaders:
+            return f"No leader was elected in group {name} within {seconds:g} s: {describe_nodes(monitor, name)}."
+    return f"No leader was elected within {seconds:g} s: {describe_nodes(monitor)}."
+
+
+def describe_nodes(monitor: Monitor, group: str | None = None) -> str:
+    statuses = monitor.view() if group is None else monitor.leadership.group_statuses()[group]
+    return ", ".join(f"{name} {describe_status(status)}" for name, status in statuses.items())
+
+
+def describe_status(status: Status | None) -> str:
+    if status is None:
+        return "does not answer"
+    term = f" in term {status.term}" if status.term else ""
+    return f"is {status.role}{term}" + (f" ({status.detail})" if status.detail else "")
