@@ -72,6 +72,10 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
             return self.harm == other.harm
         return first.symptom == second.symptom or first.may_be(second)
 
+    def may_pass_for(self, other: Sighting) -> bool:
+        """Returns whether one bug may cause both. A lost value that is soon overwritten shows only as a stale read."""
+        return {self.harm, other.harm} == {LOST, STALE} and not set(self.classes).isdisjoint(other.classes)
+
     def is_obscured_by(self, other: Sighting) -> bool:
         """Returns True if `other` has this harm without any fault. No run can then show that this one needs a fault."""
         return other.classes == (triggers.NO_FAULT,) != self.classes and replace(self, classes=()).recurs_as(other)

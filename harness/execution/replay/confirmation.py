@@ -109,7 +109,8 @@ class Answer(msgspec.Struct):
         if self.conclusion is Conclusion.NOTHING:
             return f"Nothing was shown: {title}\n  It did not recur, but {self.reason}."
         if self.conclusion is Conclusion.GONE:
-            return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since."
+            doubt = self.reason and f" But {self.reason}."
+            return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since.{doubt}"
         if self.changes:
             return f"Still fails: {title}\n  It has occurred in {self.after} since {change}."
         return f"Reproduced: {title}\n  It has occurred in {self.before} so far."
@@ -184,7 +185,12 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
         return Answer(Conclusion.FAILS, changes, before, after)
     obstacle = next(filter(None, (each.obstacle(baseline) for each in attempts)), "")
     reason, runs_needed = _doubt(bool(changes), before, after, obstacle, RISK / baseline.best_of)
-    return Answer(Conclusion.NOTHING if reason else Conclusion.GONE, changes, before, after, reason, runs_needed)
+    if reason:
+        return Answer(Conclusion.NOTHING, changes, before, after, reason, runs_needed)
+    seen = (sighting for each in (*attempts, *earlier) if each.fingerprint == now for sighting in each.sightings)
+    alike = next(filter(baseline.sighting.may_pass_for, seen), None)
+    doubt = f"the same bug may now show as: {alike.title}" if alike else ""
+    return Answer(Conclusion.GONE, changes, before, after, doubt)
 
 
 def _doubt(has_changed: bool, before: Tally, after: Tally, obstacle: str, risk: float) -> tuple[str, int]:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator, Sequence
+from math import ceil, log
 from pathlib import Path
 from typing import Final, NamedTuple
 
@@ -24,6 +25,7 @@ from raftstorm.harness.schedules.writing import toml, write_with_repeats
 from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
+from raftstorm.results.nightly.fix_detection import RISK
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
 
@@ -64,6 +66,11 @@ class Rate(NamedTuple):
     failed: int = 0
     runs: int = 0
     inconclusive: int = 0
+
+    @property
+    def runs_needed(self) -> int:
+        """After this many runs, the failure has seldom been missed. It is 1 without a failure to estimate that from."""
+        return ceil(log(RISK) / log(1 - self.failed / self.runs)) if 0 < self.failed < self.runs else 1
 
     def __str__(self) -> str:
         if not self.runs:
@@ -126,6 +133,8 @@ def keep_as_test(
         head.append(f"It may not be minimal: {caveat}.")
     head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")
     options = list(_option_lines(parse_options(run)))
+    if rate.runs_needed > 1:
+        options.append(f"runs = {rate.runs_needed}  # a single run may pass by chance\n")
     if schedule.script == Script():
         options.append(f"nemesis = {toml(NONE)}\n")
     # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].

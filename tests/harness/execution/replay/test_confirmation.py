@@ -27,6 +27,7 @@ FAIL = replace(PASS, sightings=[LOST])
         ((5, 5), [PASS] * 3, [], "Gone: it It occurred in 5 of 5 runs before a change of the build, and in 0 of 3", 0),
         ((5, 5), [PASS], [PASS] * 2, "Gone", 0),
         ((5, 5), [replace(PASS, sightings=[sighting("stale/power")])] * 3, [], "Gone", 0),
+        ((5, 5), [PASS], [replace(PASS, sightings=[sighting("stale/power")])] * 2, "may now show as: stale", 0),
         ((0, 0), [PASS] * 3, [replace(FAIL, fingerprint=OLD)] * 5, "Gone", 0),
         ((5, 5), [PASS, FAIL], [], "Still fails: it It has occurred in 1 of 2 runs", 0),
         ((5, 5), [PASS] * 9, [FAIL], "Still fails", 0),

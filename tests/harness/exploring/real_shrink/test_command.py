@@ -26,6 +26,8 @@ from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.exploring.real_search.worker import RealTrial, execute_trial
 from raftstorm.harness.exploring.real_shrink import timeline_search
 from raftstorm.harness.exploring.real_shrink.recorded_faults import _with_tiers
+from raftstorm.harness.exploring.real_shrink.search import RealShrinker
+from raftstorm.harness.exploring.real_shrink.trials import Rate
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.plugins.fault import ClusterView
 from raftstorm.harness.run.checking.recorded_system import record_system
@@ -214,6 +216,17 @@ def test_the_experiment_file_is_a_cell_of_a_night(cluster, reproducer, monkeypat
     [cell] = read_config("other/night.toml").cells
     assert (cell.script, cell.experiment.workload) == (trial.script, trial.experiment.workload)
     assert (cell.experiment.system, cell.experiment.param) == ("other/system.py", (f"bug={bug}",))
+
+
+@pytest.mark.heavy
+def test_an_unreliable_reproducer_runs_often_enough_to_fail(cluster, monkeypatch, request):
+    monkeypatch.setattr(RealShrinker, "_rate", lambda *_: Rate(failed=4, runs=5))
+    reproducer = request.getfixturevalue("reproducer")
+    cluster.plans.clear()
+    assert raftstorm.run(reproducer).verdict()["verdict"] == "invalid"
+    assert len(cluster.plans) == 2
+    Path("night.toml").write_text(f'[[cell]]\nname = "lost"\nexperiment = "{reproducer}"\n')
+    assert read_config("night.toml").cells[0].runs == 2
 
 
 def test_an_error_in_the_schedule_of_an_experiment_names_its_line(capsys):
