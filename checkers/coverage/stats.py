@@ -21,6 +21,12 @@ COMPLETIONS = (EventType.OK, EventType.FAIL, EventType.INFO)
 _OUTCOME = attrgetter("outcome")
 
 
+def _why_none_succeeded(operations: Iterable[Operation]) -> str:
+    """Quotes the commonest error if every operation had one, since a longer run would then not help."""
+    errors = Counter(op.completion.error for op in operations if op.completion)
+    return f", mostly because of {errors.most_common(1)[0][0]!s:.120}" if errors and all(errors) else ""
+
+
 @dataclass(frozen=True)
 class Statistics:
     """Counts operations, and requires at least `minimum[f]` successful operations of each type `f`."""
@@ -33,6 +39,7 @@ class Statistics:
         counts = count(operations)
         shortfalls = [
             f"too few successful {f} operations ({counts.get(f, {}).get('ok', 0)} of the {least} needed)"
+            + _why_none_succeeded(op for op in operations if op.f == f)
             for f, least in self.minimum.items()
             if counts.get(f, {}).get("ok", 0) < least
         ]

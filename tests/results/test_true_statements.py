@@ -68,6 +68,12 @@ def sharded(events, key_group):
     return replace(story(events), statuses=polls)
 
 
+def test_a_write_that_is_acknowledged_after_the_healing_was_not_acknowledged_while_cut_off():
+    late = done(1100, 5200, "add", 7, index=None)
+    cause = cause_of(sharded([late, MISSED, CUT_OFF], "a"), "lost", 0, 1)
+    assert "at 5.2 s, after it had been cut off from the majority (at 1.0 s)" in cause.text
+
+
 def test_a_cause_names_only_the_leaders_of_the_keys_group():
     cause = cause_of(sharded([ADD, MISSED, CUT_OFF], "a"), "lost", 0, 1)
     assert [(claim.node, claim.time) for claim in cause.claims if claim.fact == "leader"] == [("n2", 3500 * MS)]

@@ -263,7 +263,7 @@ class Interpreter:
             value=None if value is NULL else value,
             actual=completion.actual,
             node=completion.node,
-            error=completion.error,
+            error=completion.error and " ".join(completion.error.splitlines()),  # messages quote it within a line
             log_index=completion.log_index,
             min_index=completion.min_index,
             session=completion.session,

@@ -185,6 +185,9 @@ def _isolation_or_pause(node: str, write: Operation, until: int, evidence: Evide
     """Returns the claim that a node was cut off or paused between a write's request and `until`, if it was."""
     sent, written = write.span_ns
     if cut := first_isolation(node, sent, until, evidence):
+        if written > cut.onset.latest and evidence.isolation_at(node, written) is None:  # it responded only afterwards
+            text = f", after it had been cut off from {cut.majority} (at {format_time(cut.onset.latest)})"
+            return replace(isolation_claim(node, cut, sent), text=text)
         return isolation_claim(node, cut, written)
     if paused := evidence.during(sent, until, pauses(node, evidence)):
         return fault_claim(f", {_before(paused[0].onset(node), written)} it was paused", paused[0], evidence, node)

@@ -82,6 +82,7 @@ def test_the_main_phase_waits_for_writes_or_quotes_their_error():
     never = run_case(replace(HEALTHY, ready_s=inf)).verdict
     assert never["verdict"] == "unknown"
     assert any("ever succeeded: not-ready: no volumes yet" in gap["text"] for gap in never["gaps"])
+    assert "needed), mostly because of not-ready: no volumes yet" in str(never["checkers"])
 
 
 @pytest.mark.heavy
@@ -177,7 +178,7 @@ def test_errors_that_go_on_for_a_share_of_the_requests_get_a_warning():
 
     def fail_sometimes(system):
         if rng.random() < 0.3:
-            raise Definite("pool-exhausted")
+            raise Definite("pool-exhausted\n")
 
     verdict = run_case(HEALTHY, system_whose_writes(fail_sometimes), time_limit=15).verdict
     assert verdict["verdict"] == "valid"
