@@ -114,6 +114,10 @@ def run_processes(folder: str) -> dict[Process, str | None]:
     table = process_table()
     tags = {pid: environment(pid) for pid in table}
     roots = {pid: tags[pid].get(NODE_VARIABLE) for pid in table if tags[pid].get(RUN_VARIABLE) == folder}
+    # sudo has the tag only as an argument. It stops itself when its command is stopped, and would stay behind.
+    for pid in [each.pid for each in table.values() if each.name == "sudo"]:
+        if f"{RUN_VARIABLE}={folder}" in read(f"/proc/{pid}/cmdline").split("\0"):
+            roots.setdefault(pid, None)
     for node in ["", *(os.listdir(folder) if os.path.isdir(folder) else ())]:
         state = f"{folder}/{node}/state"
         if node != "data" and (mains := recorded(f"{state}/{ADOPTED}") + main_process(state)):  # a disk may hang
