@@ -146,7 +146,7 @@ def _may_all_have_failed(group: Group, evidence: GroupEvidence) -> bool:
     update_texts = {other.text for other in evidence.sizes if other.is_update}
     varies_on_updates = len(update_texts) > 1
     if not group.is_update:
-        return varies_on_updates and group.text in update_texts
+        return varies_on_updates if group.text in update_texts else {group.text, *update_texts} <= {*FLAGS}
     if group.f in CONDITIONAL and group.text in FLAGS and _is_response(evidence.sizes):
         return True
     if evidence.read_back[group] or names_operation(group):

@@ -120,6 +120,11 @@ def test_a_disguise_never_reverses_the_verdict(count):
     assert min(seen[each] for each in ("valid", "invalid", "unknown", "refused")) > count / 30, seen
 
 
+def test_a_flag_that_sets_the_only_read_apart_may_mark_its_failure():
+    rows = ["process,f,key,value,start,end,ergebnis", "1,write,y,7,1,2,1", "1,read,x,7,5,6,0", "2,write,x,8,1,3,1"]
+    assert verdict("\n".join(rows)) == "unknown"
+
+
 @pytest.mark.heavy
 def test_equal_timestamps_keep_each_clients_own_order():
     rng, seen = random.Random(34), Counter()
