@@ -31,7 +31,16 @@ _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
 _NAME: Final = r"[\w.-]{1,80}+"
 _VALUE: Final = re.compile(r"""(?P<quote>["'])?(?P<value>(?(quote)(?:(?!(?P=quote)).)|[^\s"'])+)""")
-_ASSIGNMENT: Final = rf"""(?<![\w.-])(?P<name>{_NAME})["']? {{,40}}[=:] {{,40}}"""
+_ASSIGNMENT: Final = rf"""(?<![\w.-])(?P<name>{_NAME})["']?(?:: str| {{,40}}) ?[=:] {{,40}}(?:[br](?=["']))?"""
+_OTHER_PASSWORD: Final = re.compile(
+    r"""( <\w{,40}(?:password|secret)> | (?:password|identified\ by)\ ' | Bearer\  | auth-pass\ \S{1,80}\ +
+        | auth=\([^,()]{1,80},\ ?["']
+        | ["'](?:\w{1,20}=[^\s"',]{1,80}[ ;]){,9}password=  # a connection string within code
+        | :(?=[^\s:@]{1,80}@(?:tcp|unix)\()
+        ) (?![$\[{%]) (?:(?!@(?:tcp|unix)\()[^\s"'<;])+""",
+    re.IGNORECASE | re.VERBOSE,
+)
+"""The usual ways to write a password without assigning it to a name."""
 _DIRECTIVE: Final = rf"(?m)(?:^[ \t]*+| --?)(?P<name>{_NAME})[ \t]++(?![-=:])"
 _PASSWORD_SETTING: Final = re.compile(r"(?:pass|pwd?|auth)$", re.IGNORECASE)
 _NO_SECRET: Final = re.compile(r"(?:true|false|yes|no|on|off|none|\d{,3})$|\$[{(A-Z]|\[masked", re.IGNORECASE)
@@ -122,7 +131,7 @@ def mask_settings(text: str, found_values: dict[str, str] | None = None, *, is_c
                 parts += [text[position : found.start("value")], f"[masked {name}]"]
                 position, found_values[found["value"]] = found.end(), name
         text = "".join(parts) + text[position:]
-    return mask(text, foreign=True)
+    return mask(_OTHER_PASSWORD.sub(r"\1[masked password]", text), foreign=True)
 
 
 def looks_secret(name: str) -> bool:

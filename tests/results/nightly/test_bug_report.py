@@ -107,6 +107,25 @@ def test_settings_are_masked_by_their_names(text, masked):
     assert re.sub(r"\[masked \w+]", "*", masking.mask_settings(text)) == masked
 
 
+@pytest.mark.parametrize(
+    "text",
+    [
+        'connect(f"host={host} user=a password=*", timeout=3)',
+        'password: str = "*"',
+        'login(password=b"*")',
+        'get(url, auth=("admin", "*"))',
+        '{"Authorization": "Bearer *"}',
+        "<password>*</password>",
+        "CREATE USER r WITH PASSWORD '*';",
+        "sentinel auth-pass mymaster *",
+        "root:*@tcp(db)/x",
+        'connect("db", password=self.password, header=f"Bearer {token}")',
+    ],
+)
+def test_the_usual_forms_of_a_password_are_masked(text):
+    assert re.sub(r"\[masked \w+]", "*", masking.mask_settings(text.replace("*", "abc"), is_code=True)) == text
+
+
 def test_a_password_of_the_servers_is_masked_in_the_clients_code():
     found = {}
     masking.mask_settings("rootpw abc", found)
