@@ -14,7 +14,7 @@ import msgspec
 
 from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.results.storage.masking import mask
-from raftstorm.results.storage.store import DEFAULT_ROOT
+from raftstorm.results.storage.store import BUG_REPORT, DEFAULT_ROOT
 
 RESULTS: Final = Path(DEFAULT_ROOT).parts[0]
 MAX_FILES: Final = 20_000
@@ -69,11 +69,17 @@ def _files(root: Path, is_build_context: bool) -> Iterator[Path]:
         is_pruned = is_ignored and ignore is not None and not ignore.has_exceptions
         with suppress(OSError):
             if not path.is_dir():
-                yield from () if is_ignored else (path,)
+                yield from () if is_ignored or _is_copied_result(path) else (path,)
             elif path == root or (not is_pruned and _may_hold_sources(path)):
                 queue += sorted(
                     each for each in path.iterdir() if not each.name.startswith(".") and each.suffix != ".log"
                 )
+
+
+def _is_copied_result(file: Path) -> bool:
+    """Users keep reproducers in their repositories, under any name."""
+    is_reproducer = file.suffix == ".toml" and file.is_file() and b"\n[reproduces]" in file.read_bytes()
+    return is_reproducer or file.name == BUG_REPORT
 
 
 def _may_hold_sources(directory: Path) -> bool:

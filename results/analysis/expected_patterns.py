@@ -45,7 +45,7 @@ def matching_pattern(failure: Failure, message: str, patterns: Iterable[str], af
         symptom, circumstance = split_name(name)
         # The whole name is tried first, because that of an invariant or of an anomaly may contain the word "after".
         is_meant = is_named(failure, name) or (circumstance in after and is_named(failure, symptom))
-        if is_meant and (text is None or _contains(f"{message} {failure.site}", text)):
+        if is_meant and (text is None or _contains(f"{message} {failure.site} {failure.certain_site}", text)):
             return pattern
     return ""
 

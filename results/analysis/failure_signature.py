@@ -79,6 +79,7 @@ _SYNONYMS: Final = {
 on the sign of an amount, or on which checker reports it first."""
 _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 """Earlier releases gave this site to crashes whose error they did not recognize."""
+_LAST_WORDS: Final = re.compile(r"^(exit code \d+) after logging .*")
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
 _NO_CAUSE: Final = Cause(rule="", text="", claims=())
 
@@ -118,7 +119,14 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         return self._name == other._name and self._details_agree(other)
 
     def _details_agree(self, other: Failure) -> bool:
-        return _agree(self._known_site, other._known_site) and _triggers_agree(self.trigger, other.trigger)
+        is_same_exit = self.site == other.certain_site or self.certain_site == other.site
+        sites_agree = is_same_exit or _agree(self._known_site, other._known_site)
+        return sites_agree and _triggers_agree(self.trigger, other.trigger)
+
+    @property
+    def certain_site(self) -> str:
+        """The site as release 0.9 stored it: without a last log line, which may be unrelated to the exit."""
+        return _LAST_WORDS.sub(r"\1 without an error message", self.site)
 
     @property
     def _known_site(self) -> str:

@@ -74,7 +74,16 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def may_pass_for(self, other: Sighting) -> bool:
         """Returns whether one bug may cause both. A lost value that is soon overwritten shows only as a stale read."""
-        return {self.harm, other.harm} == {LOST, STALE} and not set(self.classes).isdisjoint(other.classes)
+        is_less_clear = other.is_vague and other.failure.workload == self.failure.workload
+        is_alike = is_less_clear or {self.harm, other.harm} == {LOST, STALE}
+        return is_alike and not set(self.classes).isdisjoint(other.classes)
+
+    def cannot_be_told_from(self, other: Sighting) -> bool:
+        """Returns True if a run with `other` is no evidence that this failure is gone."""
+        mine, theirs = self.failure, other.failure
+        is_clearer = self.is_vague and harm_of(theirs) is Harm.WRONG_DATA
+        is_same_exit = mine.site != mine.certain_site == theirs.certain_site
+        return is_clearer or is_same_exit or self.is_obscured_by(other)
 
     def is_obscured_by(self, other: Sighting) -> bool:
         """Returns True if `other` has this harm without any fault. No run can then show that this one needs a fault."""

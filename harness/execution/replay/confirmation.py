@@ -76,6 +76,8 @@ class Attempt(msgspec.Struct, frozen=True):
         uncovered = (replace(each, failure=replace(each.failure, pattern="")) for each in self.sightings)
         if any(map(baseline.sighting.recurs_as, uncovered)):
             return "--expected covers a failure that cannot be told from it"
+        if alike := next(filter(baseline.sighting.cannot_be_told_from, self.sightings), None):
+            return f"a failure occurred that cannot be told from it ({alike.title})"
         for kind, count in baseline.faults.items():
             if (effective := self.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
                 return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"
@@ -176,6 +178,8 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
     def tally(system: Fingerprint, start: Tally) -> Tally:
         same_test = [each for each in (*earlier, *attempts) if each.fingerprint.test == now.test]
         runs = [each for each in same_test if not each.fingerprint.changes_since(system)]
+        if changes and system.sources:  # a run with uncommitted changes may have been of either build
+            runs = [each for each in runs if each.fingerprint.sources]
         shown = [each.shows(baseline) for each in runs if each.shows(baseline) or not each.obstacle(baseline)]
         return Tally(start.failed + sum(shown), start.runs + len(shown))
 
@@ -185,6 +189,8 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
         return Answer(Conclusion.FAILS, changes, before, after)
     obstacle = next(filter(None, (each.obstacle(baseline) for each in attempts)), "")
     reason, runs_needed = _doubt(bool(changes), before, after, obstacle, RISK / baseline.best_of)
+    if after.runs and not changes and baseline.fingerprint.sources and not now.sources:
+        reason, runs_needed = "uncommitted changes are not recognized: commit yours", 0
     if reason:
         return Answer(Conclusion.NOTHING, changes, before, after, reason, runs_needed)
     seen = (sighting for each in (*attempts, *earlier) if each.fingerprint == now for sighting in each.sightings)

@@ -11,11 +11,13 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, Tally, answer, stored_baseline
 from raftstorm.harness.run.fingerprint import Fingerprint
 from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
+from raftstorm.results.analysis.expected_patterns import matching_pattern
 from tests.results.test_same_failure import sighting
 
 LOST = sighting("lost/power")
 OLD = Fingerprint(test="t", built="a", sources="a")
 FIXED = replace(OLD, built="b", sources="b")
+UNCOMMITTED = Fingerprint(test="t")
 PASS = Attempt(FIXED, [], {"power": 1})
 EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
 FAIL = replace(PASS, sightings=[LOST])
@@ -41,12 +43,41 @@ FAIL = replace(PASS, sightings=[LOST])
         ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
         ((5, 5), [replace(PASS, sightings=[EXPECTED])] * 9, [], "--expected covers", 0),
         ((0, 5), [PASS] * 99, [], "shrink the run", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "cannot be told from it", 0),
+        ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [], "commit yours", 0),
+        ((5, 5), [PASS] * 3, [replace(each, fingerprint=UNCOMMITTED) for each in (PASS, FAIL)], "in 5 of 5 runs", 0),
     ],
 )
 def test_the_answer(rate, attempts, earlier, text, needed):
     result = answer(Baseline(LOST, OLD, {"power": 1}, Tally(*rate)), attempts, earlier)
     assert text in " ".join(result.describe("it").split())
     assert result.runs_needed == needed
+
+
+def exit_at(site):
+    crash = sighting("crash/kill")
+    return replace(crash, failure=replace(crash.failure, site=f"exit code {site}"))
+
+
+@pytest.mark.parametrize(
+    ("before", "after", "conclusion"),
+    [
+        (exit_at("1 after logging elected"), exit_at("1 after logging connected"), "nothing-shown"),
+        (exit_at("1 without an error message"), exit_at("1 after logging connected"), "still-fails"),
+        (exit_at("1 after logging elected"), exit_at("1 without an error message"), "still-fails"),
+        (exit_at("1 after logging elected"), exit_at("2 after logging connected"), "gone"),
+        (sighting("vague/cut"), sighting("stale/cut"), "nothing-shown"),
+        (sighting("vague/cut"), sighting("crash/cut"), "gone"),
+    ],
+)
+def test_a_failure_that_only_looks_different_is_not_gone(before, after, conclusion):
+    attempts = [replace(PASS, sightings=[after])] * 9
+    assert answer(Baseline(before, OLD, {}, Tally(5, 5)), attempts).conclusion == conclusion
+
+
+def test_a_pattern_for_a_silent_exit_covers_one_with_a_last_line():
+    pattern = "node failed containing exit code 1 without an error message"
+    assert matching_pattern(exit_at("1 after logging elected").failure, "", [pattern]) == pattern
 
 
 @pytest.mark.parametrize(
@@ -60,13 +91,15 @@ def test_the_answer(rate, attempts, earlier, text, needed):
         (".git/index", False),
         ("docs/a.md", False),
         ("output.log", False),
+        ("bugs/lost.toml", False),
+        ("bugs/bug-report.md", False),
     ],
 )
 def test_only_sources_change_a_build_context(tmp_path, name, counts):
     (tmp_path / ".dockerignore").write_text("docs\nDockerfile\n")
     before = digest_of_files(tmp_path, is_build_context=True)
     (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
-    (tmp_path / name).write_text("new")
+    (tmp_path / name).write_text("seed = 1\n[reproduces]\n")
     assert (digest_of_files(tmp_path, is_build_context=True) != before) is counts
 
 
