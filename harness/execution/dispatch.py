@@ -153,9 +153,10 @@ def execute(
                     loop.run(runner.keep_data())
                     render(folder.path)
         finally:
-            loop.run(teardown.aclose())
+            with interruptible(display.echo) as is_stopping:
+                loop.run(teardown.aclose())
         control.publish(_end_event(verdict, folder))
-    return verdict, runner.stopped
+    return verdict, runner.stopped or is_stopping()
 
 
 def _runner_class(plan: Plan) -> type[Runner | VirtualSession]:
