@@ -163,8 +163,9 @@ def adopt(state: str, main: int) -> None:
 def run_action(action: str, state: str, pid: str = "0") -> None:
     if action == "adopt":
         adopt(state, int(pid))
-    elif action == "list":
-        sys.stdout.writelines(f"{each.pid}\n" for each in server_processes(state, [int(pid)]))
+    elif action in ("list", "descendants"):  # of node-parent
+        mains = [int(pid), *main_process(state), *recorded(f"{state}/{ADOPTED}")] if action == "list" else []
+        sys.stdout.writelines(f"{each.pid}\n" for each in server_processes(state, mains))
     else:
         print(signal_server(action, state, int(pid)))
 

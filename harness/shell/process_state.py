@@ -59,9 +59,10 @@ def processes_command(node: Node, action: str, pid: int = 0) -> str:
     return python_command(node, script(server_processes), action, node.layout.state, str(pid))
 
 
-def list_command(node: Node, pid: int = 0) -> str:
-    """Returns a command that prints the pids of all of a server's processes."""
-    return processes_command(node, "list", pid) if node.server is None else node.server.list_pids
+def list_command(node: Node, *, only_descendants: bool = False) -> str:
+    """Returns a command that prints the pids of a server's processes, or only of those below node-parent."""
+    action = "descendants" if only_descendants else "list"
+    return processes_command(node, action, 0) if node.server is None else node.server.list_pids
 
 
 async def signal(node: Node, pid: int, name: str, until: str) -> str:

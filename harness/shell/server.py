@@ -111,7 +111,7 @@ async def is_adopted(node: Node) -> bool:
 
 async def is_child_of_manager(node: Node, pid: int) -> bool:
     """Returns True if a process is no descendant of node-parent, so that whatever started it survives a kill."""
-    return not await _succeeds(node, f"{list_command(node)} | grep -qx {pid}")
+    return not await _succeeds(node, f"{list_command(node, only_descendants=True)} | grep -qx {pid}")
 
 
 async def why_clock_is_fixed(node: Node) -> str | None:
@@ -120,7 +120,7 @@ async def why_clock_is_fixed(node: Node) -> str | None:
         return None
     if await is_adopted(node):
         return "only a server that start_server() starts gets a clock of its own"
-    links = f"{list_command(node)} | LC_ALL=C xargs -I@ readlink -v /proc/@/exe 2>&1"
+    links = f"{list_command(node, only_descendants=True)} | LC_ALL=C xargs -I@ readlink -v /proc/@/exe 2>&1"
     if await _succeeds(node, f"{links} | grep -q 'Permission denied'"):
         return f"the server changes its user, and {node.name} lacks CAP_SYS_PTRACE"
     return None
