@@ -54,6 +54,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
+from raftstorm.results.analysis.same_failure import KINDS_BY_HARM, LOST, STALE
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
@@ -175,7 +176,9 @@ def _with_recovery(
     unrecovered = check_final_recovery(recording, outline, max_recovery_s, crashed)
     # A store that drops its writes fails every comparison too. That is no second failure.
     only_mismatches = unrecovered and {each.details.get("error") for each in unrecovered.anomalies} == {"mismatch"}
-    if unrecovered and not (only_mismatches and any(result.anomalies for result in results)):
+    kinds = {each.kind for result in results for each in result.anomalies}
+    drops_writes = not kinds.isdisjoint((*KINDS_BY_HARM[LOST], *KINDS_BY_HARM[STALE], "not-linearizable"))
+    if unrecovered and not (only_mismatches and drops_writes):
         if any(anomaly.kind == NO_RECOVERY for anomaly in unrecovered.anomalies):
             results = [without_endless_recoveries(result) for result in results]
         results = [*results, unrecovered]
