@@ -17,7 +17,7 @@ SEARCH_CACHE: Final[ContextVar[dict[str, Any] | None]] = ContextVar("search cach
 RECORDED_IMAGES: Final = "recorded images"
 """The key under which the cache may have each service's image id, to be used instead of building or pulling."""
 BUILDS_VARIABLE: Final = "RAFTSTORM_BUILDS"
-"""The runs of a night are processes of their own. This names a directory in which they note what they have built."""
+"""The runs of a night or a search are processes of their own. They note their builds in this variable's directory."""
 
 
 @contextmanager

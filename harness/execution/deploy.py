@@ -20,7 +20,7 @@ import msgspec
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.uncancellable_tasks import gather_all
-from raftstorm.harness.errors import BadInput, CannotRun, StartFailed, WrongGuess
+from raftstorm.harness.errors import CannotRun, FixedClock, StartFailed, WrongGuess
 from raftstorm.harness.execution import tcpdump
 from raftstorm.harness.execution.crash_points import recording_crash_points
 from raftstorm.harness.execution.guesses import ClientProbes, corrected_plan, settled_plan
@@ -237,7 +237,7 @@ def _without_clock_faults(plan: Plan, reason: str) -> Plan:
     """Raises BadInput if the user has asked for them."""
     kinds = {name: kind for name, kind in plan.kinds.items() if kind.needs != "clocks"}
     if len(kinds) < len(plan.kinds) and _fault_keyword(plan) is None:
-        raise BadInput(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
+        raise FixedClock(f"Clock faults cannot work here, because {reason}: choose other faults with --nemesis.")
     nemesis = tuple(name for name in plan.experiment.nemesis if name in kinds or name not in plan.kinds)
     limitations = {**plan.limitations, "clocks": Limitation("This system", reason, here=True)}
     experiment = msgspec.structs.replace(plan.experiment, nemesis=nemesis)

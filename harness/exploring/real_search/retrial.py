@@ -5,6 +5,7 @@ Only their schedules and plain options are taken over. The code is always today'
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from itertools import count
@@ -16,8 +17,9 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.execution.replay.confirmation import stored_baseline
 from raftstorm.harness.execution.replay.planning import stored_schedule
-from raftstorm.harness.exploring.bug_entries import bug_entries
+from raftstorm.harness.exploring.bug_entries import BugEntry, bug_entries
 from raftstorm.harness.exploring.bugs import Reduction
 from raftstorm.harness.exploring.real_search.reduction import FOLDER, SESSION_SHARE
 from raftstorm.harness.exploring.real_search.space import SearchSpace
@@ -61,6 +63,20 @@ def last_search(store: SearchStore) -> SearchStore | None:
     return None
 
 
+def _bugs_to_try(last: SearchStore) -> Iterator[tuple[SearchStore, BugEntry]]:
+    """Yields the bugs of a search, after those of earlier ones whose reproducers it had no time for."""
+    outcomes = [*last.journal.read()]
+    untried = [bug for bug in last.earlier_bugs.read() if bug.sightings and not bug.passed]
+    untried = [bug for bug in untried if not any(map(Target(bug.sightings[0]).reproductions, outcomes))]
+    for folder in list_searches(last.folder.parent):
+        if wanted := [bug.sightings for bug in untried if bug.search == folder.name]:
+            with suppress(BadInput):
+                search = open_search(folder)
+                bugs = bug_entries(search, [*search.journal.read()])
+                yield from ((search, bug) for bug in bugs if bug.schedule and bug.sightings in wanted)
+    yield from ((last, bug) for bug in bug_entries(last, outcomes))
+
+
 @dataclass
 class Retrial:
     space: SearchSpace
@@ -73,18 +89,18 @@ class Retrial:
 
     def run(self, last: SearchStore) -> None:
         """Records the bugs of the last search, and tries their reproducers. Failing runs become runs of this search."""
-        for bug in bug_entries(last, [*last.journal.read()]):
+        for search, bug in _bugs_to_try(last):
             after = bug.schedule.circumstances if bug.schedule else (bug.group.primary.trigger,)
             if matching_pattern(bug.group.primary, bug.group.text, self.space.plan.experiment.expected, after):
                 continue
             passed = 0
-            if bug.schedule and (path := last.kept_run(bug.reduced_run)):
+            if bug.schedule and (path := search.kept_run(bug.reduced_run)):
                 try:
-                    passed = self._retry(bug.schedule, self._template(RunFolder(path)))
+                    passed = self._retry(bug.schedule, RunFolder(path))
                 except (BadInput, StoreError, OSError) as error:
                     self.progress.echo(f"the reproducer in {path} cannot be tried: {error}")
             with self.store.earlier_bugs as journal:
-                journal.append(EarlierBug(last.folder.name, bug.sightings, passed))
+                journal.append(EarlierBug(search.folder.name, bug.sightings, passed))
 
     def _template(self, folder: RunFolder) -> RealTrial:
         run = folder.run()
@@ -104,9 +120,10 @@ class Retrial:
         choices["workload"] = [each for each in recorded.workload if each in self.space.plan.experiment.workload]
         return choices | {"time-limit": recorded.time_limit, "nodes": recorded.nodes}
 
-    def _retry(self, short: ShortSchedule, template: RealTrial) -> int:
+    def _retry(self, short: ShortSchedule, folder: RunFolder) -> int:
         """Runs a reproducer until it shows its failure. Returns the number of conclusive runs that did not."""
-        target, passed = Target(short.target), 0
+        target, template, passed = Target(short.target), self._template(folder), 0
+        baseline = stored_baseline(folder.run(), "run.json")
         schedule = Schedule(
             template.script, template.choices["time-limit"], bool(template.choices.get("final-restart"))
         )
@@ -125,15 +142,17 @@ class Retrial:
                     with self.store.journal as journal:
                         journal.append(outcome)
                 if trial.reproductions:
-                    self._keep(trial, msgspec.structs.replace(short, failed=1, runs=passed + 1))
+                    short = msgspec.structs.replace(short, failed=short.failed + 1, runs=short.runs + passed + 1)
+                    self._keep(trial, short, baseline.best_of if baseline else 1)
                     return passed
                 passed += not outcome.reasons
             rmtree(path, ignore_errors=True)
         return passed
 
-    def _keep(self, trial: FinishedTrial, short: ShortSchedule) -> None:
+    def _keep(self, trial: FinishedTrial, short: ShortSchedule, best_of: int) -> None:
         """Records a reproducer that still fails as a reduction, so that the search spends no time on it again."""
-        keep_as_test(RunFolder(trial.path), trial, Target(short.target), Rate(short.failed, short.runs))
+        rate = Rate(short.failed, short.runs)
+        keep_as_test(RunFolder(trial.path), trial, Target(short.target), rate, best_of=best_of)
         run = str(trial.path.relative_to(self.store.folder))
         with self.store.reductions as journal:
             journal.append(Reduction(source=trial.number, failure=short.failure, schedule=short, run=run))

@@ -115,7 +115,7 @@ class NextRun:
             episodes,
             planner.families,
             calibrates=not self._is_calibrated and _may_have_polled_leader(context),
-            is_first=not self.finished and not self.running,
+            is_first=not observed(self.finished) and not self.running,
             background=context.background.name,
             has_latency=context.background.has_latency,
             avoided=tuple(sorted(context.avoided)),
@@ -220,7 +220,7 @@ class NextRun:
         overheads_s = self.overhead_s * (early if self.number < EARLY_RUNS else later)
         wanted_s = max(FAILOVERS_PER_RUN * timing.failover_s, overheads_s, sum(map(planner.expected_s, survey)))
         shortest_s, longest_s = LENGTH_S
-        if self.running and not self.finished:  # starting and ending a run may turn out to take long
+        if self.running and not observed(self.finished):  # starting and ending a run may turn out to take long
             wanted_s = longest_s
         length_s = min(max(shortest_s, wanted_s), longest_s)
         if available_s < length_s + 2 * self.overhead_s:  # a further run would do little but start and end

@@ -19,8 +19,8 @@ import msgspec
 
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
-from raftstorm.harness.backends.search_cache import shared_between_runs
-from raftstorm.harness.errors import BadInput, CannotRun, PluginError, RaftstormError, WrongGuess
+from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, shared_between_runs
+from raftstorm.harness.errors import BadInput, CannotRun, FixedClock, PluginError, RaftstormError, WrongGuess
 from raftstorm.harness.execution import dispatch
 from raftstorm.harness.execution.batch.machine_load import CpuMeter, CpuUse
 from raftstorm.harness.exploring.bugs import DELETED_VALUE
@@ -41,7 +41,7 @@ from raftstorm.harness.nemesis.schedule import Condition
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import override
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.config.plugin_selection import NONE
+from raftstorm.harness.run.config.plugin_selection import ALL, NONE
 from raftstorm.harness.run.interrupts import abort_on_signal
 from raftstorm.harness.run.progress import Progress
 from raftstorm.harness.schedules import Script, write_script
@@ -50,7 +50,7 @@ from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
 from raftstorm.results.analysis.same_failure import Sighting, sightings_in
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import RunFolder, create, write_atomically
+from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 
 SIGNALS_FILE: Final = "signals"
@@ -58,6 +58,8 @@ SIGNALS_FILE: Final = "signals"
 OUT_OF_TIME_FILE: Final = "out-of-time"
 """Once it exists, the runs end their main phases, and then finish as usual."""
 CHECKING: Final = "checking"
+_UNAVAILABLE_KINDS: Final = "unavailable kinds of fault"
+"""A key in `RealTrial.cache`."""
 _RELOCATED: Final = ("compose", "system")
 """The options that name files, which a Dask worker has in another place."""
 MANY_WRONG_READS: Final = 100
@@ -180,6 +182,8 @@ def execute_trial(trial: RealTrial) -> TrialResult:
 
     Raises RaftstormError if the run cannot start."""
     os.setpgid(0, 0)  # Ctrl-C goes to the search alone, which passes it on
+    if trial.mailbox:  # the cache reaches other runs only once this one has ended
+        os.environ.setdefault(BUILDS_VARIABLE, str(trial.mailbox))
     try:
         with shared_between_runs(trial.cache):
             return _execute(trial)
@@ -195,6 +199,9 @@ def execute_trial(trial: RealTrial) -> TrialResult:
 
 
 def _execute(trial: RealTrial) -> TrialResult:
+    if trial.episodes and (unavailable := (trial.cache or {}).get(_UNAVAILABLE_KINDS)):
+        possible = [each for each in trial.episodes if unavailable.isdisjoint(fault.kind for fault in each.faults)]
+        trial = _with_episodes(trial, possible) if len(possible) < len(trial.episodes) else trial
     started_s = time.monotonic()
     meter = CpuMeter()
     display = _Mailbox(trial)
@@ -210,6 +217,12 @@ def _execute(trial: RealTrial) -> TrialResult:
             outcome = _classify(trial, verdict, folder)
     except KeyboardInterrupt:
         outcome, interrupted = trial.outcome(verdict=Verdict.UNKNOWN), True
+    except FixedClock:
+        is_users_choice = ALL not in trial.options.get("nemesis", [ALL])
+        if is_users_choice or _UNAVAILABLE_KINDS in (trial.cache or {}):
+            raise
+        clock_kinds = {name for name, kind in plan.kinds.items() if kind.needs == "clocks"}
+        return _execute(replace(trial, cache={**(trial.cache or {}), _UNAVAILABLE_KINDS: clock_kinds}))
     except BadInput as error:
         if not isinstance(error.__context__, WrongGuess) or "services" in trial.choices:
             raise
@@ -241,15 +254,21 @@ def _for_services(trial: RealTrial, services: Sequence[str]) -> RealTrial:
     space, _ = read_space({**trial.options, **paths, "services": services})
     replicas = [name for name in space.plan.node_names if name not in space.plan.topology.supporting_nodes]
     episodes = [episode for episode in trial.episodes if space.allows(episode, replicas)]
-    ready = next((fault.begin_when for fault in trial.script.faults), None) or Condition()
-    script = compile_episodes(episodes, ready, {**trial.options, **trial.choices}["time-limit"])
-    if trial.experiment.schedule:
-        write_atomically(Path(trial.experiment.schedule), write_script(script).encode())
     roles = {"", *(node.role for node in space.plan.topology)}
     cells = tuple(cell for cell in trial.cells if {cell.role, cell.called} <= roles)
-    return replace(
-        trial, choices={**trial.choices, "services": services}, script=script, episodes=episodes, cells=cells
-    )
+    return replace(_with_episodes(trial, episodes), choices={**trial.choices, "services": services}, cells=cells)
+
+
+def _with_episodes(trial: RealTrial, episodes: Sequence[Episode]) -> RealTrial:
+    ready = next((fault.begin_when for fault in trial.script.faults), None) or Condition()
+    script = compile_episodes(episodes, ready, {**trial.options, **trial.choices}["time-limit"])
+    if trial.has_latency:  # the first fault, which belongs to no episode
+        script = replace(script, faults=(*trial.script.faults[:1], *script.faults))
+    script = script.with_power_semantics(strict=trial.script.has_strict_power)
+    if trial.experiment.schedule:
+        make_folder(Path(trial.experiment.schedule).parent)
+        write_atomically(Path(trial.experiment.schedule), write_script(script).encode())
+    return replace(trial, script=script, episodes=episodes)
 
 
 def is_unremarkable(outcome: Outcome) -> bool:

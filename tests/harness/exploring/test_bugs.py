@@ -14,6 +14,7 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.exploring import bug_entries as stored_list
 from raftstorm.harness.exploring.bug_entries import bug_entries, headings_of, list_lines
 from raftstorm.harness.exploring.bugs import DELETED_VALUE, Reduction, list_bugs, occurrences_in, waiting_for_reduction
+from raftstorm.harness.exploring.real_search.retrial import _bugs_to_try
 from raftstorm.harness.exploring.search_page import render_search_page, write_search_page
 from raftstorm.harness.exploring.search_store import EarlierBug, SearchSettings, create_search, open_search
 from raftstorm.harness.exploring.trial import Finding, Outcome
@@ -380,3 +381,16 @@ def test_bugs_are_compared_with_those_of_the_last_search(tmp_path):
     assert [entry.status for entry in bug_entries(store, outcomes)] == ["still failing", "new"]
     page = render_search_page(store)
     assert page.count("Not seen again") == page.count("lost, after a power failure (from search monday; nor in 3") == 1
+
+
+@pytest.mark.parametrize(("passed", "searches"), [(0, ["monday"]), (3, [])])
+def test_a_reproducer_is_remembered_until_a_search_has_tried_it(tmp_path, passed, searches):
+    settings = SearchSettings(options={}, first_seed=1, version="", real=True)
+    monday, tuesday = (create_search(tmp_path / name, settings) for name in ("monday", "tuesday"))
+    [failed] = runs("lost/power")
+    with monday.journal as journal, monday.reductions as reductions:
+        journal.append(failed)
+        reductions.append(reduced("lost", "power"))
+    with tuesday.earlier_bugs as earlier:
+        earlier.append(EarlierBug("monday", bug_entries(monday, [failed])[0].sightings, passed))
+    assert [search.folder.name for search, _ in _bugs_to_try(tuesday)] == searches

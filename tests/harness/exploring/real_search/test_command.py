@@ -6,14 +6,23 @@ import shlex
 import shutil
 import sys
 from pathlib import Path
+from unittest.mock import AsyncMock
 
 import pytest
+from msgspec.structs import replace
 
 from raftstorm.harness.backends.local import run_directories
 from raftstorm.harness.backends.local.backend import LocalBackend
 from raftstorm.harness.cli.search_session import RealSession
+from raftstorm.harness.execution import deploy
 from raftstorm.harness.exploring.real_search import reduction
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, compile_episodes
+from raftstorm.harness.exploring.real_search.space import read_space
+from raftstorm.harness.exploring.real_search.worker import RealTrial, execute_trial
 from raftstorm.harness.exploring.real_shrink import candidate
+from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.run.config.loading import load_file
+from raftstorm.harness.schedules import write_script
 from tests.command import RUN_NAME, command
 from tests.end_to_end.processes import run
 from tests.harness.exploring.real_search import compacting
@@ -108,6 +117,21 @@ def test_a_fault_and_a_workload_from_a_file_reach_the_worker_also_after_resuming
     assert (code, json.loads(out)["faults"]["nap"] >= 2) == (0, True)
 
 
+def test_a_run_does_without_the_clock_faults_that_its_server_cannot_get(monkeypatch):
+    monkeypatch.setattr(deploy, "why_clock_is_fixed", AsyncMock(return_value="it was adopted"))
+    monkeypatch.setattr(os, "setpgid", lambda *_: None)
+    space, _ = read_space(load_file("raftstorm.toml") | {"nemesis": ["all"], "time-limit": 5})
+    if "clock" not in space.kinds:
+        pytest.skip("this machine has no clock faults")
+    faults = [Fault(kind, next(iter(space.kinds[kind].variants))) for kind in ("clock", "pause")]
+    episodes = [Episode("any", fault.kind, [fault, 0.2]) for fault in faults]
+    script = compile_episodes(episodes, Condition(), 5)
+    Path("schedule.toml").write_text(write_script(script))
+    experiment = replace(space.plan.experiment, seed=1, name=RUN_NAME, schedule="schedule.toml")
+    result = execute_trial(RealTrial(experiment, space.options, 0, {}, script, episodes))
+    assert result.outcome.faults == {"pause": 1}
+
+
 def test_final_reads_may_take_longer_than_the_timeout(capsys):
     system = Path("system.py")
     system.write_text(system.read_text().replace("lambda key: ", "lambda key: __import__('time').sleep(0.5) or "))
@@ -171,6 +195,7 @@ def test_a_bug_is_reduced_within_the_search_and_its_pattern_covers_it(capsys, mo
     assert invoke(capsys, *shlex.split(bug["command"])[1:])[0] == 1
     code, out, err = invoke(capsys, "explore", *options, "--json")
     again = json.loads(out)
+    assert again["bugs"][0]["rate"]["runs"] > bug["rate"]["runs"]
     assert (code, again["runs"], again["bugs"][0]["status"], again["not_seen_again"]) == (1, 1, "still failing", []), (
         err
     )
