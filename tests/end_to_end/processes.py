@@ -41,14 +41,14 @@ def start(
     )
 
 
-def finish(process: subprocess.Popen[str]) -> tuple[int, str, str]:
+def finish(process: subprocess.Popen[str], deadline_s: float = DEADLINE_S) -> tuple[int, str, str]:
     """Wait for the process, and return its exit code, stdout and stderr."""
     try:
-        out, err = process.communicate(timeout=DEADLINE_S)
+        out, err = process.communicate(timeout=deadline_s)
     except subprocess.TimeoutExpired:
         process.kill()
         out, err = process.communicate()
-        raise AssertionError(f"it has not ended within {DEADLINE_S:g} s, and said:\n{out}\n{err}") from None
+        raise AssertionError(f"it has not ended within {deadline_s:g} s, and said:\n{out}\n{err}") from None
     return process.returncode, out, err
 
 

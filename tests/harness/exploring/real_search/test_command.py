@@ -171,12 +171,10 @@ def test_clusters_with_fixed_addresses_run_one_at_a_time(capsys, monkeypatch):
 
 @pytest.mark.slow
 def test_two_jobs_run_at_the_same_time(capsys):
-    arguments = ["--runs=3", "--jobs=2", "--keep-going", "--time-limit=4", "--param=threshold=2", f"--name={RUN_NAME}"]
+    arguments = ["--runs=3", "--jobs=2", "--keep-going", "--time-limit=8", "--param=threshold=2", f"--name={RUN_NAME}"]
     assert invoke(capsys, "explore", "raftstorm.toml", *arguments)[0] == 1
-    runs = [
-        json.loads(path.read_text()) for path in sorted(Path("results/explore").glob("*/runs/trial-[12]*/run.json"))
-    ]
-    first, second = sorted(runs, key=lambda run: run["wall_base_ns"])
+    runs = [json.loads(path.read_text()) for path in sorted(Path("results/explore").glob("*/runs/trial-*/run.json"))]
+    first, second, _ = sorted(runs, key=lambda run: run["wall_base_ns"])
     assert (second["wall_base_ns"] - first["wall_base_ns"]) / 1e9 < first["run_seconds"]
 
 

@@ -19,7 +19,7 @@ from raftstorm.harness.cli.init import CLIENT
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.run.config.loading import load_file, read_plan
-from tests.end_to_end.processes import run, start
+from tests.end_to_end.processes import finish, run, start
 from tests.paths import ROOT, manual_page
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
@@ -31,7 +31,7 @@ GROUPS = 'groups = [["redis1"], ["redis2", "redis3"]]'
 def run_example(name: str, directory: Path, base: str, *options: str) -> dict[str, Any]:
     shutil.copytree(EXAMPLES / name, directory, dirs_exist_ok=True)
     command = ["run", "--compose=docker-compose.yml", "--system=system.py", "--seed=1", "--json", *options]
-    code, out, err = run(directory, *command, environment={"BASE": base})
+    code, out, err = finish(start(directory, *command, environment={"BASE": base}), deadline_s=900)  # with its build
     assert code < 3, err
     return json.loads(out.splitlines()[-1])
 
