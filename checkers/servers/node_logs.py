@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import accumulate
@@ -207,7 +207,14 @@ def _warning(suspicious: Sequence[tuple[str, _Match]]) -> str:
     amount = "a suspicious error, at" if len(suspicious) == 1 else f"{len(suspicious)} suspicious errors, the first at"
     first_node, first = suspicious[0]
     error = bounded(first.error.strip()).rstrip(".")
-    return f"{nodes} logged {amount} line {first.number} of {first_node}'s log, with {error}."
+    text = f"{nodes} logged {amount} line {first.number} of {first_node}'s log, with {error}."
+    # A routine error would hide the one that matters.
+    kinds = [re.sub(r"\d+", "", bounded(match.error)) for _, match in suspicious]
+    counts = Counter(kind for kind in kinds if kind != kinds[0])
+    if counts:
+        node, other = suspicious[kinds.index(min(counts, key=counts.__getitem__))]
+        text += f" Another is at line {other.number} of {node}'s log: {bounded(other.error.strip()).rstrip('.')}."
+    return text
 
 
 def refused_starts(nemesis: Iterable[Event]) -> dict[str, set[str]]:

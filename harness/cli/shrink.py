@@ -240,10 +240,9 @@ def shrink_real(
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     for other, path in others.items():
-        echo(
-            f"Another failure, which was not shrunk: {other.title}\n  {replay_command(path, command='shrink')}",
-            err=as_json,
-        )
+        command = replay_command(path, command="shrink") + (f" --jobs {jobs}" if jobs else "")
+        doubt = ". It may be the same bug" if failure.may_pass_for(other) else ""
+        echo(f"Another failure, which was not shrunk: {other.title}{doubt}\n  {command}", err=as_json)
     if shrunk is None:
         if shrinker.errors and len(shrinker.errors) == len(shrinker.trials):  # no trial could run
             has_logs = any((folder.path / TRIALS).glob("*/nodes/*"))

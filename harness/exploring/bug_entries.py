@@ -80,6 +80,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """The run of each further schedule, by its description. It may be for another bug with the same symptom."""
     status: str = ""
     """Either "new" or "still failing", if the last search of the same test had bugs."""
+    obscured_by: int | None = None
+    """An entry with the same harm and no fault. The faults that are related to this one may then be innocent."""
 
     @property
     def sightings(self) -> list[Sighting]:
@@ -125,6 +127,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def cause(self) -> str:
         """The cause, or an empty string if it only repeats the failure's text."""
+        if self.obscured_by:
+            return f"This may be failure {self.obscured_by} again, which needs no fault. Fix that one first"
         return "" if self.group.cause == self.group.text else self.group.cause
 
     @property
@@ -260,12 +264,18 @@ def bug_entries(
 
     bugs = numbered_bugs(outcomes, reductions)
     entries = _without_repeated_examples([_create_entry(number, bugs, store, reductions, runs) for number in bugs])
+    entries = [replace(entry, obscured_by=_obscured_by(entry, entries)) for entry in entries]
     if earlier := [sighting for bug in store.earlier_bugs.read() for sighting in bug.sightings]:
         entries = [replace(entry, status=_status(entry, earlier)) for entry in entries]
     if save:
         with suppress(StoreError):  # the list can be made again from the journals
             write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(journal_lengths, entries)))
     return entries
+
+
+def _obscured_by(entry: BugEntry, entries: Sequence[BugEntry]) -> int | None:
+    others = () if entry.schedule else entries
+    return next((each.number for each in others if entry.sightings[0].is_obscured_by(each.sightings[0])), None)
 
 
 def _status(entry: BugEntry, earlier: Sequence[Sighting]) -> str:

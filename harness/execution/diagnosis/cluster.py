@@ -5,7 +5,7 @@ It also measures one failover, and derives from that a pace of faults at which a
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
 from itertools import filterfalse, groupby
@@ -50,8 +50,10 @@ from raftstorm.harness.run.progress import Display, Progress
 from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
+from raftstorm.results.analysis.cause.log_messages import last_error
 from raftstorm.results.storage.store import RunFolder
 
+APPLY_S: Final = 1.0
 FAULT_S: Final = 0.5
 FAILOVER: Final = "failover"
 FAILOVER_TIMEOUT_S: Final = 60.0
@@ -71,7 +73,7 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
         async with deploy_cluster(deployment, plan.system) as cluster:
             passed = False
             try:
-                passed = await _check_cluster(deployment.plan, cluster, report)
+                passed = await _check_cluster(deployment.plan, cluster, folder, report)
             finally:
                 if not passed:
                     await collect_logs(cluster, plan.system, folder)
@@ -81,7 +83,7 @@ async def diagnose(plan: Plan, name: str, display: Display, report: Callable[[Ch
     return deployment
 
 
-async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check], None]) -> bool:
+async def _check_cluster(plan: Plan, cluster: Cluster, folder: RunFolder, report: Callable[[Check], None]) -> bool:
     """Reports each check, and returns True if none has failed."""
     world = RealWorld(0)  # the seed is fixed
     system = plan.system
@@ -90,13 +92,19 @@ async def _check_cluster(plan: Plan, cluster: Cluster, report: Callable[[Check],
     )
     nodes = {node.name: node for node in cluster.nodes}
     cluster_capabilities = cluster.capabilities(world, system)
+
+    async def read_logs() -> dict[str, str]:
+        await collect_logs(cluster, system, folder)
+        return folder.logs()
+
     passed = True
     monitor.start()
     try:
         watcher = ExitWatcher(world, system, cluster.nodes, monitor)
         health_problem = await complete_startup(world, system, cluster, monitor, watcher)
         async with client_paths(world, plan, cluster.nodes, cluster_capabilities) as (_, capabilities):
-            async for check in _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem).run():
+            diagnosis = _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem)
+            async for check in diagnosis.run(read_logs):
                 report(check)
                 if check.ok is False:  # None means that it was skipped
                     passed = False
@@ -131,7 +139,7 @@ class _Diagnosis:
     health_problem: str | None
     """Why the cluster is unhealthy, if it is. It is updated after each fault."""
 
-    async def run(self) -> AsyncIterator[Check]:
+    async def run(self, read_logs: Callable[[], Awaitable[dict[str, str]]]) -> AsyncIterator[Check]:
         for node in self.nodes.values():
             yield await self._check_node(node)
         if (serving := self._serving_node()) is None:
@@ -146,9 +154,10 @@ class _Diagnosis:
         client_nodes = self.plan.topology.client_nodes
         target = self.nodes[serving if serving in client_nodes else client_nodes[0]]
         async for check in check_operations(self.world, self.system, target):
+            if check.ok is False and (error := last_error((await read_logs()).get(target.name, ""))):
+                check = check._replace(found=f'{check.found}; the last error in the log of {target.name} is "{error}"')
             yield check
-        statuses = [status for status in self.monitor.view().values() if status and not status.groups]
-        if any(each.role == "follower" for each in statuses) and not any(each.applied for each in statuses):
+        if await self._lacks_applied_index():
             found = "0 or missing in status(); with `commit` and `applied`, a run notices a follower that stays behind"
             yield Check("applied", None, found)
         async for check in check_roles(self._view(), self.monitor.leadership):
@@ -165,6 +174,16 @@ class _Diagnosis:
             yield await self._check_fault(kind, role, variant)
         for check in self._unavailable_faults():
             yield check
+
+    async def _lacks_applied_index(self) -> bool:
+        """The latest polls may precede the first write, so this waits for further ones."""
+        began_ns = self.world.now()
+        while self.world.now() < began_ns + APPLY_S * 1e9:
+            statuses = [status for status in self.monitor.view().values() if status and not status.groups]
+            if not any(each.role == "follower" for each in statuses) or any(each.applied for each in statuses):
+                return False
+            await self.monitor.wait_for_polls(began_ns)
+        return True
 
     async def _check_fault(self, kind: FaultKind, role: str, variant: str) -> Check:
         item = f"{kind.name} fault on {role}" if role else f"{kind.name} fault"
@@ -294,7 +313,7 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
         while not _has_successor(monitor, view, followers):
             if world.now() >= deadline_ns:
                 found = f"no other node led within {FAILOVER_TIMEOUT_S:g} s after {leader} was {action}"
-                return Check(FAILOVER, None, found)
+                return Check(FAILOVER, None, f"{found}. That is a bug, unless the leader is meant to be fixed")
             monitor.poll_faster(1.0)
             await world.sleep(FAST_INTERVAL_S)
         seconds = (world.now() - began_ns) / 1e9

@@ -190,6 +190,12 @@ def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim 
     return None
 
 
+def last_error(log: str) -> str:
+    """Returns the message of a log's last error, other than those of peers that could not be reached, or ""."""
+    errors = (line for line in reversed(log.splitlines()) if _ERROR.search(line) and not NETWORK_ERROR.search(line))
+    return next(map(log_message, errors), "")
+
+
 def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> Claim | None:
     """Returns the last message on a topic in a period, unless it is routine, from start-up or about another group."""
     start_up_ns = min(NEAR_NS, evidence.faults[0].from_ns) if evidence.faults else NEAR_NS

@@ -174,3 +174,14 @@ def test_a_failed_start_keeps_the_logs(tmp_path, command, patch, message):
     assert (code, message in err) == (3, True), out + err
     directory = err.partition("The logs of n1 are in ")[2].splitlines()[0]
     assert (tmp_path / directory / "n1/node.log").read_text() == "bad config\n"
+
+
+def test_doctor_quotes_the_last_error_of_the_server_that_fails_an_operation(tmp_path):
+    write_system(
+        tmp_path,
+        server="print('ERROR index is damaged', 'ERROR peer: connection refused', 'idle', sep=chr(10), flush=True)",
+        client="DictionaryClient.write = lambda self, key, value: None",
+    )
+    code, out, err = run(tmp_path, "doctor", *SYSTEM, "--nemesis=none")
+    assert code == 3, err
+    assert 'the last error in the log of n1 is "index is damaged"' in " ".join(out.split())

@@ -370,6 +370,12 @@ def test_eighteen_entries_fit_on_a_screen(monkeypatch):
     assert len({entry.group.text for entry in entries}) == 18
 
 
+def test_no_fault_is_blamed_for_a_harm_that_needs_none(tmp_path):
+    store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, version="", real=True))
+    entries = bug_entries(store, runs("lost/none", "lost/cut", "stale/power"))
+    assert [entry.cause.startswith("This may be failure 1 again") for entry in entries] == [False, True, False]
+
+
 def test_bugs_are_compared_with_those_of_the_last_search(tmp_path):
     store = create_search(tmp_path / "search", SearchSettings(options={}, first_seed=1, version="", real=True))
     outcomes = runs("gone/cut", "stale/power")
