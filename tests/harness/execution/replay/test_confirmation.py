@@ -17,6 +17,7 @@ from tests.results.test_same_failure import sighting
 LOST = sighting("lost/power")
 OLD = Fingerprint(test="t", built="a", sources="a")
 FIXED = replace(OLD, built="b", sources="b")
+PARTLY_FIXED = replace(OLD, built="c", sources="c")
 UNCOMMITTED = Fingerprint(test="t")
 PASS = Attempt(FIXED, [], {"power": 1})
 EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
@@ -33,6 +34,8 @@ FAIL = replace(PASS, sightings=[LOST])
         ((0, 0), [PASS] * 3, [replace(FAIL, fingerprint=OLD)] * 5, "Gone", 0),
         ((5, 5), [PASS, FAIL], [], "Still fails: it It has occurred in 1 of 2 runs", 0),
         ((5, 5), [PASS] * 9, [FAIL], "Still fails", 0),
+        ((5, 5), [PASS] * 3, [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)], "1 of 2 runs bef", 8),
+        ((5, 5), [PASS] * 3, [replace(FAIL, fingerprint=PARTLY_FIXED)], "Gone", 0),
         ((5, 5), [replace(FAIL, fingerprint=OLD)], [], "Reproduced", 0),
         ((5, 5), [PASS], [], "1 run without it may be luck", 1),
         ((5, 5), [replace(PASS, fingerprint=OLD)] * 99, [], "no change", 0),
