@@ -194,13 +194,13 @@ class _Case(Case[Action]):
             return None
         if any(one.invoked < other.returned for one, other in pairwise(rest)):
             return None
-        text = f"{fmt.past_tense(self.op(last))}{self._if_initial(old[0])}, after "
+        written = self._written_before_cut(old[0])
+        text = f"{fmt.past_tense(self.op(last))}{'' if written else self._if_initial(old[0])}, after "
         text += f"{fmt.past_perfect(self.op(rest[0]))}"
         for newer, older in pairwise(rest[:MAX_DESCRIBED]):
             begun = fmt.at(self.op(newer).invoke.time)
             text += f"; that was invoked {begun}, after {fmt.past_perfect(self.op(older))}"
         text += f"; and {len(rest) - MAX_DESCRIBED} more before that" if len(rest) > MAX_DESCRIBED else ""
-        written = self._written_before_cut(old[0])
         if written:
             text += f"; the last write of that value before, {fmt.noun_phrase(written[0])}, "
             text += fmt.acknowledgement(written[0])

@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_right
-from collections import Counter, defaultdict
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
 from dataclasses import dataclass, field
 from itertools import accumulate
@@ -61,6 +61,7 @@ KEYWORDS: Final = (
 DECLARED: Final = "declared"
 """The name of every pattern in `NodeLogs.failure_patterns`."""
 MAX_ANOMALIES: Final = 10
+MAX_QUOTED_ERRORS: Final = 3
 _EXCUSES: Final = MAKES_SERVERS_QUIT | {Effect.LOSES_UNSYNCED_DATA}
 """These effects give a server a reason to abort."""
 _FAILS_IO: Final = frozenset({Effect.LOSES_UNSYNCED_DATA, Effect.IMPAIRS_DISK})
@@ -208,12 +209,9 @@ def _warning(suspicious: Sequence[tuple[str, _Match]]) -> str:
     first_node, first = suspicious[0]
     error = bounded(first.error.strip()).rstrip(".")
     text = f"{nodes} logged {amount} line {first.number} of {first_node}'s log, with {error}."
-    # A routine error would hide the one that matters.
-    kinds = [re.sub(r"\d+", "", bounded(match.error)) for _, match in suspicious]
-    counts = Counter(kind for kind in kinds if kind != kinds[0])
-    if counts:
-        node, other = suspicious[kinds.index(min(counts, key=counts.__getitem__))]
-        text += f" Another is at line {other.number} of {node}'s log: {bounded(other.error.strip()).rstrip('.')}."
+    distinct = {re.sub(r"\d+", "", bounded(match.error)): (node, match) for node, match in suspicious}
+    for node, other in [*distinct.values()][1:MAX_QUOTED_ERRORS]:  # a routine error would hide the one that matters
+        text += f" Line {other.number} of {node}'s log has {bounded(other.error.strip()).rstrip('.')}."
     return text
 
 

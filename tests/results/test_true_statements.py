@@ -53,7 +53,7 @@ def cause_of(evidence, kind, *positions):
 def test_a_routine_error_does_not_hide_a_rare_one():
     logs = {"n1": "CRITICAL retry 1\nCRITICAL retry 2\n", "n2": "CRITICAL slow\nCRITICAL truncated\nCRITICAL slow\n"}
     [warning] = NodeLogs(strict=False).check(Recording(History([]), logs=logs), Budget()).details["warnings"]
-    assert warning.endswith("retry 1. Another is at line 2 of n2's log: CRITICAL truncated.")
+    assert warning.endswith("1. Line 3 of n2's log has CRITICAL slow. Line 2 of n2's log has CRITICAL truncated.")
 
 
 def test_undeclared_shards_have_no_leader_to_blame():
