@@ -209,6 +209,12 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
         return
     if failure := calibration_failure(observed(outcomes)):
         yield failure
+    if reached.stalled_share > MOSTLY_STALLED:
+        yield (
+            f"no write was served for {reached.stalled_share:.0%} of the time. If writes should go on during these "
+            "faults, require that with --max-outage. Otherwise lower the servers' timeouts, raise --nemesis-interval, "
+            "or use a less busy machine."
+        )
     if forced := sorted({node for run in runs for node in run.forced}):
         yield (
             f"{', '.join(forced)} did not exit at a stop signal and had to be killed. To test a graceful stop, "
@@ -222,11 +228,6 @@ def warnings(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
             "no snapshot was seen in the servers' logs. If they take snapshots, lower the threshold: declare it in the "
             f'client class{varied}, as in `threshold = parameter(10000, safe=(20,), env="THRESHOLD")`, or set it '
             "with --param or in the servers' configuration."
-        )
-    if reached.stalled_share > MOSTLY_STALLED:
-        yield (
-            f"no write was served for {reached.stalled_share:.0%} of the time. Lower the servers' timeouts, "
-            "raise --nemesis-interval, or use a less busy machine."
         )
     has_log_events = any(event.startswith(LOG) for run in runs for event in run.events)
     if space.actions and not has_log_events:

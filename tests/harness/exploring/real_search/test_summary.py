@@ -136,7 +136,7 @@ SNAPSHOT = {"log took a snapshot": {STEADY: 1}}
         ({"events": {"log no snapshot yet": {}}}, {}, {}, ["no snapshot was seen"]),
         ({"events": {"disk sync snapshot": {}}}, {}, {}, ["no snapshot was seen", "the servers logged nothing"]),
         ({"events": SNAPSHOT, "forced": ("n2",)}, {}, {}, ["n2 did not exit at a stop signal"]),
-        ({"events": SNAPSHOT, "stalled_s": 9}, {}, {}, ["no write was served for 90%"]),
+        ({"events": {"log idle": {}}, "stalled_s": 9}, {}, {}, ["no write was served for 90%", "no snapshot was seen"]),
         ({"events": SNAPSHOT, "unanswered_s": (45,)}, {}, {}, ["no failover was measured"]),
         ({}, {}, {"actions": {}}, ["no snapshot was seen", "no trigger was used"]),
         ({"events": SNAPSHOT}, {}, {"actions": {}, "kinds": {}}, []),

@@ -243,6 +243,7 @@ def test_a_signal_keeps_the_best_result(cluster, capsys, number):
     out = capsys.readouterr().out
     assert "may not be minimal: the search was interrupted" in out
     assert "its rate was not measured" in out
+    assert "with --runs 5 before" in out
     assert RunFolder(RUNS / "it-small").verdict()["verdict"] == "invalid"
 
 
