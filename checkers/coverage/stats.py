@@ -12,7 +12,7 @@ from operator import attrgetter
 from typing import Any
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.events import EventType
+from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.operation import Table
 from raftstorm.checkers.verdict import Result, Verdict
@@ -22,9 +22,12 @@ _OUTCOME = attrgetter("outcome")
 
 
 def _why_none_succeeded(operations: Iterable[Operation]) -> str:
-    """Quotes the commonest error if every operation had one, since a longer run would then not help."""
+    """Quotes an error if every operation had one, since a longer run would then not help. A follower's says least."""
     errors = Counter(op.completion.error for op in operations if op.completion)
-    return f", mostly because of {errors.most_common(1)[0][0]!s:.120}" if errors and all(errors) else ""
+    if not (errors and all(errors)):
+        return ""
+    telling = max(errors, key=lambda error: (not str(error).startswith(NOT_LEADER), errors[error]))
+    return f", with errors such as {telling!s:.120}"
 
 
 @dataclass(frozen=True)

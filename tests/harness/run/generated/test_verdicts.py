@@ -82,7 +82,7 @@ def test_the_main_phase_waits_for_writes_or_quotes_their_error():
     never = run_case(replace(HEALTHY, ready_s=inf)).verdict
     assert never["verdict"] == "unknown"
     assert any("ever succeeded: not-ready: no volumes yet" in gap["text"] for gap in never["gaps"])
-    assert "needed), mostly because of not-ready: no volumes yet" in str(never["checkers"])
+    assert "needed), with errors such as not-ready: no volumes yet" in str(never["checkers"])
 
 
 @pytest.mark.heavy
