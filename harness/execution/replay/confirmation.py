@@ -187,12 +187,12 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
     after = tally(now, Tally())
     if any(each.shows(baseline) for each in attempts) or (changes and after.failed):
         return Answer(Conclusion.FAILS, changes, before, after)
-    failing = (each.fingerprint for each in reversed(earlier) if each.shows(baseline))
-    if changes and (partly_fixed := next((each for each in failing if each.changes_since(baseline.fingerprint)), None)):
-        # An incomplete fix may have made the failure rarer, so that more passes can be luck.
-        latest = tally(partly_fixed, Tally())
-        if latest.failed and latest.failed * before.runs < before.failed * latest.runs:
-            before = latest
+    # An incomplete fix may have made the failure rarer, so that more passes can be luck.
+    for build in dict.fromkeys(each.fingerprint for each in earlier if each.shows(baseline)):
+        rate = tally(build, Tally())
+        is_lower = 0 < rate.failed * before.runs < before.failed * rate.runs
+        if changes and build.changes_since(baseline.fingerprint) and is_lower:
+            before = rate
     obstacle = next(filter(None, (each.obstacle(baseline) for each in attempts)), "")
     reason, runs_needed = _doubt(bool(changes), before, after, obstacle, RISK / baseline.best_of)
     if after.runs and not changes and baseline.fingerprint.sources and not now.sources:

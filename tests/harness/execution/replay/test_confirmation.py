@@ -22,6 +22,7 @@ UNCOMMITTED = Fingerprint(test="t")
 PASS = Attempt(FIXED, [], {"power": 1})
 EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
 FAIL = replace(PASS, sightings=[LOST])
+RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
 
 
 @pytest.mark.parametrize(
@@ -34,7 +35,7 @@ FAIL = replace(PASS, sightings=[LOST])
         ((0, 0), [PASS] * 3, [replace(FAIL, fingerprint=OLD)] * 5, "Gone", 0),
         ((5, 5), [PASS, FAIL], [], "Still fails: it It has occurred in 1 of 2 runs", 0),
         ((5, 5), [PASS] * 9, [FAIL], "Still fails", 0),
-        ((5, 5), [PASS] * 3, [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)], "1 of 2 runs bef", 8),
+        ((5, 5), [PASS] * 3, [*RARER, replace(FAIL, fingerprint=replace(OLD, built="d", sources="d"))], "1 of 2", 8),
         ((5, 5), [PASS] * 3, [replace(FAIL, fingerprint=PARTLY_FIXED)], "Gone", 0),
         ((5, 5), [replace(FAIL, fingerprint=OLD)], [], "Reproduced", 0),
         ((5, 5), [PASS], [], "1 run without it may be luck", 1),
