@@ -186,8 +186,8 @@ class Silences:
 
     def _is_full(self, update: Service) -> bool:
         """Returns whether the updates of a key fail with an error that needs no fault."""
-        silence = self._failed_requests.get(update)
-        return silence is not None and error_template(silence.error) in self._full_keys.values()
+        silence = self._failed_requests.get(update)  # its commonest error may be that of the standbys
+        return silence is not None and any(error_template(each) in self._full_keys.values() for each in silence.errors)
 
     def _wholes(self, of_key: Service) -> list[Service]:
         """Returns the services that do for any key what this one does for its own."""

@@ -177,7 +177,7 @@ def _with_recovery(
     # A store that drops its writes fails every comparison too. That is no second failure.
     only_mismatches = unrecovered and {each.details.get("error") for each in unrecovered.anomalies} == {"mismatch"}
     kinds = {each.kind for result in results for each in result.anomalies}
-    drops_writes = not kinds.isdisjoint((*KINDS_BY_HARM[LOST], *KINDS_BY_HARM[STALE], "not-linearizable"))
+    drops_writes = kinds & {*KINDS_BY_HARM[LOST], *KINDS_BY_HARM[STALE], "not-linearizable", "not-converged"}
     if unrecovered and not (only_mismatches and drops_writes):
         if any(anomaly.kind == NO_RECOVERY for anomaly in unrecovered.anomalies):
             results = [without_endless_recoveries(result) for result in results]

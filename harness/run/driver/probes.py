@@ -157,6 +157,8 @@ class Probes:
             self._send(route, read_of(service.key, reads[service.key]))
         else:
             self._send_on_any_key(route, service.kind, only_reads=only_reads)
+            if route.generator is None and route.process not in self._in_flight:
+                route.sent += 1  # or the other services would never get their turns
 
     def _send_on_any_key(self, route: Route, kind: Kind | None, *, only_reads: bool) -> None:
         """Spares the old keys, which may have had their final reads. With `only_reads`, it tries those too, because

@@ -274,7 +274,12 @@ class RecoveryWait:
                     progress_ns = max(progress_ns, silent[each].until_ns)
             limit_s = self._terms.limit_s + MARGIN_S
             overdue = [each for each in remaining if each in confirmed and silent[each].length_s >= limit_s]
-            self.unrecovered = {each: silent[each] for each in (*self.unrecovered, *overdue) if each in silent}
+            lasting = [  # after a single answer, a new silence must reach the limit again
+                each
+                for each, earlier in self.unrecovered.items()
+                if each in silent and silent[each].last_served_ns <= earlier.until_ns
+            ]
+            self.unrecovered = {each: silent[each] for each in (*lasting, *overdue)}
             # If nothing has succeeded or failed for two timeouts, no probe can be sent for what remains.
             if (
                 confirmed & self.unrecovered.keys()

@@ -108,7 +108,7 @@ class SlowPeer(Dimension):
     anomalies = ("stuck-node",)
 
     def serve(self, session, method, key):
-        if session.node == "n3" and self.now_s < 12:
+        if session.node == "n3" and self.now_s < 7.5:  # a node that is never ready makes a run unknown
             raise Indefinite("OSError: 503 still loading")
         if session.node == "n1" and self.starts and self.is_broken:
             raise Indefinite("OSError: 500 database is corrupt")

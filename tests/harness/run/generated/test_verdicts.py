@@ -30,7 +30,7 @@ READ_ONLY = Misbehaviour("fail", ("write", "cas"), None, "all", 0, "never")
     "seeds",
     [
         pytest.param(range(8), id="quick"),
-        pytest.param([*range(8, 40), 109, 137, 358, 1240], id="more", marks=pytest.mark.heavy),
+        pytest.param([*range(8, 40), 84, 109, 137, 358, 1240], id="more", marks=pytest.mark.heavy),
         pytest.param(range(40, 2000), id="all", marks=pytest.mark.slow),
     ],
 )
@@ -43,6 +43,14 @@ def test_generated_cases(seeds):
 @pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 40), marks=pytest.mark.slow)], ids=["few", "all"])
 def test_further_dimensions(dimension, seeds):
     assert [text for seed in seeds if (text := dimensions.mistake(dimension, seed))] == []
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("dimension", "seed"), [(dimensions.Quota, 19), (dimensions.OneObject, 24), (dimensions.NamesLeader, 9)]
+)
+def test_the_errors_of_standbys_decide_no_verdict(dimension, seed):
+    assert dimensions.mistake(dimension, seed) is None
 
 
 def gaps(verdict):
