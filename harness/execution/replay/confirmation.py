@@ -187,22 +187,30 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
     after = tally(now, Tally())
     if any(each.shows(baseline) for each in attempts) or (changes and after.failed):
         return Answer(Conclusion.FAILS, changes, before, after)
-    # An incomplete fix may have made the failure rarer, so that more passes can be luck.
-    for build in dict.fromkeys(each.fingerprint for each in earlier if each.shows(baseline)):
-        rate = tally(build, Tally())
-        is_lower = 0 < rate.failed * before.runs < before.failed * rate.runs
-        if changes and build.changes_since(baseline.fingerprint) and is_lower:
-            before = rate
+    if changes:  # an incomplete fix may have made the failure rarer, so that more passes can be luck
+        before = _lowest(before, [tally(build, Tally()) for build in _other_failing_builds(baseline, earlier)])
     obstacle = next(filter(None, (each.obstacle(baseline) for each in attempts)), "")
     reason, runs_needed = _doubt(bool(changes), before, after, obstacle, RISK / baseline.best_of)
     if after.runs and not changes and baseline.fingerprint.sources and not now.sources:
         reason, runs_needed = "uncommitted changes are not recognized: commit yours", 0
     if reason:
         return Answer(Conclusion.NOTHING, changes, before, after, reason, runs_needed)
-    seen = (sighting for each in (*attempts, *earlier) if each.fingerprint == now for sighting in each.sightings)
+    return Answer(Conclusion.GONE, changes, before, after, _look_alike(baseline, now, [*attempts, *earlier]))
+
+
+def _other_failing_builds(baseline: Baseline, attempts: Sequence[Attempt]) -> list[Fingerprint]:
+    failing = dict.fromkeys(each.fingerprint for each in attempts if each.shows(baseline))
+    return [build for build in failing if build.changes_since(baseline.fingerprint)]
+
+
+def _lowest(rate: Tally, others: Sequence[Tally]) -> Tally:
+    return min([rate, *(each for each in others if each.failed)], key=lambda each: each.failed / max(1, each.runs))
+
+
+def _look_alike(baseline: Baseline, build: Fingerprint, attempts: Sequence[Attempt]) -> str:
+    seen = (sighting for each in attempts if each.fingerprint == build for sighting in each.sightings)
     alike = next(filter(baseline.sighting.may_pass_for, seen), None)
-    doubt = f"the same bug may now show as: {alike.title}" if alike else ""
-    return Answer(Conclusion.GONE, changes, before, after, doubt)
+    return f"the same bug may now show as: {alike.title}" if alike else ""
 
 
 def _doubt(has_changed: bool, before: Tally, after: Tally, obstacle: str, risk: float) -> tuple[str, int]:

@@ -199,9 +199,7 @@ def execute_trial(trial: RealTrial) -> TrialResult:
 
 
 def _execute(trial: RealTrial) -> TrialResult:
-    if trial.episodes and (unavailable := (trial.cache or {}).get(_UNAVAILABLE_KINDS)):
-        possible = [each for each in trial.episodes if unavailable.isdisjoint(fault.kind for fault in each.faults)]
-        trial = _with_episodes(trial, possible) if len(possible) < len(trial.episodes) else trial
+    trial = _without_unavailable_faults(trial)
     started_s = time.monotonic()
     meter = CpuMeter()
     display = _Mailbox(trial)
@@ -257,6 +255,12 @@ def _for_services(trial: RealTrial, services: Sequence[str]) -> RealTrial:
     roles = {"", *(node.role for node in space.plan.topology)}
     cells = tuple(cell for cell in trial.cells if {cell.role, cell.called} <= roles)
     return replace(_with_episodes(trial, episodes), choices={**trial.choices, "services": services}, cells=cells)
+
+
+def _without_unavailable_faults(trial: RealTrial) -> RealTrial:
+    unavailable = (trial.cache or {}).get(_UNAVAILABLE_KINDS, set())
+    possible = [each for each in trial.episodes if unavailable.isdisjoint(fault.kind for fault in each.faults)]
+    return _with_episodes(trial, possible) if len(possible) < len(trial.episodes) else trial
 
 
 def _with_episodes(trial: RealTrial, episodes: Sequence[Episode]) -> RealTrial:

@@ -46,6 +46,7 @@ from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.readiness import describe_nodes, wait_leader
+from raftstorm.harness.run.driver.readiness import describe_status as describe_status  # releases had it here
 from raftstorm.harness.run.driver.real_steps import RealSteps
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S, recovery_terms

@@ -7,7 +7,7 @@ probes are recorded in the history, from which checkers/invariants/final_recover
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from math import ceil, inf
 from typing import Final, TypeVar
 
@@ -274,12 +274,7 @@ class RecoveryWait:
                     progress_ns = max(progress_ns, silent[each].until_ns)
             limit_s = self._terms.limit_s + MARGIN_S
             overdue = [each for each in remaining if each in confirmed and silent[each].length_s >= limit_s]
-            lasting = [  # after a single answer, a new silence must reach the limit again
-                each
-                for each, earlier in self.unrecovered.items()
-                if each in silent and silent[each].last_served_ns <= earlier.until_ns
-            ]
-            self.unrecovered = {each: silent[each] for each in (*lasting, *overdue)}
+            self.unrecovered = {each: silent[each] for each in (*self._still_unrecovered(silent), *overdue)}
             # If nothing has succeeded or failed for two timeouts, no probe can be sent for what remains.
             if (
                 confirmed & self.unrecovered.keys()
@@ -292,6 +287,11 @@ class RecoveryWait:
 
         await self._probes.in_rounds(probe, min(timeout_s, MAX_LIMITS * self._terms.limit_s))
         return remaining
+
+    def _still_unrecovered(self, silent: Mapping[Service, Silence]) -> list[Service]:
+        """After a single answer, a new silence must reach the limit again, as it must for the checker."""
+        earlier = self.unrecovered
+        return [each for each in earlier if each in silent and silent[each].last_served_ns <= earlier[each].until_ns]
 
     async def _probe(self, services: Sequence[Service], silent: Collection[Service], *, only_reads: bool) -> None:
         """Sends one probe on each free route that leads to one of the services."""
