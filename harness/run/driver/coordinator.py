@@ -56,7 +56,7 @@ from raftstorm.harness.run.driver.replica_comparison import (
     collect_final_states,
     compare_states,
 )
-from raftstorm.harness.run.driver.status_monitor import Monitor
+from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.run.driver.tolerance_wait import is_loss_tolerated
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.steering.controller import Controller
@@ -75,6 +75,7 @@ CATCH_UP_S: Final = 30.0
 FINAL_READS_S: Final = 30.0
 HANG_MARGIN_S: Final = 5.0
 """The polls of a server that hangs must cover the recovery limit, and each takes a while to fail."""
+POLL_INTERVAL_S: Final = FAST_INTERVAL_S  # a released name
 
 MAIN_PHASE: Final = "the rest of the main phase"
 HEALING: Final = "healing"
