@@ -78,7 +78,7 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
         is_alike = is_less_clear or {self.harm, other.harm} == {LOST, STALE}
         return is_alike and not set(self.classes).isdisjoint(other.classes)
 
-    def cannot_be_told_from(self, other: Sighting) -> bool:
+    def is_indistinguishable_from(self, other: Sighting) -> bool:
         """Returns True if a run with `other` is no evidence that this failure is gone."""
         mine, theirs = self.failure, other.failure
         is_clearer = self.is_vague and harm_of(theirs) is Harm.WRONG_DATA

@@ -75,9 +75,9 @@ class Attempt(msgspec.Struct, frozen=True):
         """Says why the absence of the failure from this run would mean nothing."""
         uncovered = (replace(each, failure=replace(each.failure, pattern="")) for each in self.sightings)
         if any(map(baseline.sighting.recurs_as, uncovered)):
-            return "--expected covers a failure that cannot be told from it"
-        if alike := next(filter(baseline.sighting.cannot_be_told_from, self.sightings), None):
-            return f"a failure occurred that cannot be told from it ({alike.title})"
+            return "--expected covers a failure that is indistinguishable from it"
+        if alike := next(filter(baseline.sighting.is_indistinguishable_from, self.sightings), None):
+            return f"a failure occurred that is indistinguishable from it ({alike.title})"
         for kind, count in baseline.faults.items():
             if (effective := self.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
                 return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"

@@ -47,7 +47,7 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
         ((5, 5), [replace(PASS, sightings=[EXPECTED])] * 9, [], "--expected covers", 0),
         ((0, 5), [PASS] * 99, [], "shrink the run", 0),
-        ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "cannot be told from it", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "is indistinguishable from it", 0),
         ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [], "commit yours", 0),
         ((5, 5), [PASS] * 3, [replace(each, fingerprint=UNCOMMITTED) for each in (PASS, FAIL)], "in 5 of 5 runs", 0),
     ],
