@@ -9,7 +9,7 @@ result is read several times, on new connections, and a wrong one is not read ag
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
@@ -61,6 +61,8 @@ def convergence_time_s(history: History) -> float | None:
 @dataclass(frozen=True)
 class ReplicaAgreement:
     name: str = "replica-agreement"
+    limit_s: float | None = None
+    """The time that the system has to converge. Results that alternate only before it make the verdict unknown."""
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         findings, reads = Findings(), settled_reads(recording.history.operations)
@@ -68,30 +70,37 @@ class ReplicaAgreement:
             if len(groups := _by_result(key_reads)) > 1:
                 text, involved = _describe(groups, _healed_ns(recording.history, key_reads[0]))
                 findings.report("diverged", text, *involved, key=key)
-        unknown = _unconfirmed(recording.history, reads) if reads else "no final read succeeded"
+        unknown = None if reads else "no final read succeeded"
+        for other, last, waited_s in _alternations(recording.history, reads):
+            text = (
+                f"reads of {last.key} through {last.node} still alternated between results {waited_s:.1f} s after all "
+                "faults and writes"
+            )
+            if self.limit_s is not None and waited_s >= self.limit_s:
+                findings.report("diverged", text, other, last, key=last.key)
+            unknown = unknown or text
         seconds = convergence_time_s(recording.history)
         return findings.result(self.name, GUARANTEE, operations=len(reads), unknown=unknown, converged_s=seconds)
 
 
-def _unconfirmed(history: History, settled: Sequence[Operation]) -> str | None:
-    """Says so if a node's last result may be luck, since it alternated with another. Runs before 0.10 allowed that."""
+def _alternations(history: History, settled: Sequence[Operation]) -> Iterator[tuple[Operation, Operation, float]]:
+    """Finds the last results that may be luck, because reads through their node alternated with another result.
+
+    Yields the latest read with the other result, the last read, and its seconds since all faults and writes."""
     operations = by_key(history.operations)
     for last in settled:
         own = operations[last.key]
         since_ns = max([_healed_ns(history, last), *(op.done_ns for op in own if is_write(op))])
         reads = (op for op in own if since_ns < op.invoke.time and op.invoked <= last.invoked)
-        alike = (
+        alike = [
             op
             for op in reads
             if (op.f, op.invoke.value, op.node, op.outcome) == (last.f, None, last.node, last.outcome)
-        )
+        ]
         result = comparable(last.value)
         series = [len(list(same)) for _, same in groupby(comparable(op.value) == result for op in alike)]
         if len(series) > 2 and series[-1] < READS_IN_A_ROW:
-            return (
-                f"reads of {last.key} through {last.node} still alternated between results after all faults and writes"
-            )
-    return None
+            yield alike[-series[-1] - 1], last, (last.invoke.time - since_ns) / 1e9
 
 
 def _by_result(reads: Sequence[Operation]) -> list[list[Operation]]:

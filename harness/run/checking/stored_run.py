@@ -357,7 +357,7 @@ def run_checkers(
         *own_checkers(experiment),
     ]
     if any(event.final for event in recording.history.events):
-        common.insert(0, ReplicaAgreement())
+        common.insert(0, ReplicaAgreement(limit_s=traits(system).convergence_timeout_s))
     if experiment.fault_kinds:
         common.insert(0, FaultCoverage())
     with budgets(time_limit_s, len(recording.history.operations), jobs) as budget:

@@ -3,13 +3,13 @@
 No single read of such a system shows its final state. checkers/replica_agreement.py checks the last round.
 
 A node may be a proxy before several replicas. So each round has new connections, and a key has converged only once it
-was right in several rounds in a row.
+had the same right result in several rounds in a row.
 """
 
 from __future__ import annotations
 
 from collections import Counter, defaultdict
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Hashable, Mapping, Sequence
 from typing import Final
 
 import msgspec
@@ -68,6 +68,7 @@ class Convergence:
         self._invocations: dict[int | str, Event] = {}
         self._responses: dict[Key, dict[str | None, Operation]] = defaultdict(dict)
         """The latest response to a final read, by key and node."""
+        self._right_results: dict[Key, Hashable] = {}
         recorder.subscribe(self._observe)
 
     @property
@@ -97,6 +98,7 @@ class Convergence:
         began_ns = self._world.now()
         needed = {read.key: READS_IN_A_ROW for own in reads.values() for read in own if read.read}
         right = Counter[Key]()
+        self._right_results.clear()
         while needed:
             round_ns = self._world.now()
             await self._read_round(reads, needed)
@@ -104,7 +106,7 @@ class Convergence:
             given_up = self._waiting_keys() if self._has_stalled() else ()
             is_confirming = False
             for key in list(needed):
-                is_correct = self._is_correct(key)
+                is_correct = self._is_correct(key) and self._repeats_result(key)
                 if is_correct and self._have_all_answered(key):
                     right[key] += 1
                     is_confirming = True
@@ -163,6 +165,14 @@ class Convergence:
 
     def _have_all_answered(self, key: Key) -> bool:
         return all(read.outcome is EventType.OK or is_redirected(read) for read in self._responses[key].values())
+
+    def _repeats_result(self, key: Key) -> bool:
+        """Records a right result, and compares it with the last. A register may converge to any of several values."""
+        if not (results := self._results(key)):
+            return True
+        result = comparable(results[0].value)
+        previous, self._right_results[key] = self._right_results.get(key, result), result
+        return result == previous
 
     def _is_correct(self, key: Key) -> bool:
         from raftstorm.harness.run.driver.converged_values import has_converged  # numpy is slow to import

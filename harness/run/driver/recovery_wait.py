@@ -74,6 +74,14 @@ def _keeps_timing_out(silence: Silence) -> bool:
     return silence.length_s >= SHORT_TIMEOUTS_S and any(error_code(error) in TIMEOUTS for error in silence.errors)
 
 
+def _is_overdue(service: Service, silent: Mapping[Service, Silence], limit_s: float) -> bool:
+    """If all nodes fail alike, the wait lasts until that is overdue, so that the first to be tried is not blamed."""
+    own, on_any_node = silent[service], silent.get(service._replace(node=None))
+    if on_any_node is not None and on_any_node.last_served_ns <= own.since_ns:
+        return min(own.length_s, (own.until_ns - on_any_node.since_ns) / NS) >= limit_s
+    return own.length_s >= limit_s
+
+
 def _sample(services: Sequence[Service]) -> Sequence[Service]:
     return services[:: max(1, ceil(len(services) / SAMPLED_KEYS))]
 
@@ -273,7 +281,7 @@ class RecoveryWait:
                 elif each in silent:
                     progress_ns = max(progress_ns, silent[each].until_ns)
             limit_s = self._terms.limit_s + MARGIN_S
-            overdue = [each for each in remaining if each in confirmed and silent[each].length_s >= limit_s]
+            overdue = [each for each in remaining if each in confirmed and _is_overdue(each, silent, limit_s)]
             self.unrecovered = {each: silent[each] for each in (*self._still_unrecovered(silent), *overdue)}
             # If nothing has succeeded or failed for two timeouts, no probe can be sent for what remains.
             if (

@@ -53,6 +53,17 @@ def test_the_errors_of_standbys_decide_no_verdict(dimension, seed):
     assert dimensions.mistake(dimension, seed) is None
 
 
+@pytest.mark.heavy
+@pytest.mark.parametrize("seed", [13, 22], ids=["for good", "between right values"])
+def test_results_that_alternate_are_awaited_until_the_limit(seed):
+    assert dimensions.mistake(dimensions.BehindProxy, seed) is None
+
+
+@pytest.mark.heavy
+def test_the_first_node_to_be_tried_is_not_blamed_for_a_failure_of_all():
+    assert dimensions.mistake(dimensions.RefusesUpdates, 23) is None
+
+
 def gaps(verdict):
     return {gap["kind"]: gap["text"] for gap in verdict["gaps"]}
 
