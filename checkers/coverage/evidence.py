@@ -22,6 +22,7 @@ from itertools import pairwise
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.checkers.cluster.leadership import ReplicationGroup, polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER, Leadership, is_up
 from raftstorm.checkers.cluster.replication_groups import DECLARE_GROUPS, key_groups
@@ -34,6 +35,7 @@ from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.history import History, Operation
+from raftstorm.checkers.invariants.failover_time import longest_vacancies
 from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.invariants.outages import NS, longest_gap
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
@@ -47,6 +49,7 @@ FATAL_OUTAGE_S: Final = 10.0
 FATAL_OUTAGE_SHARE: Final = 2 / 3
 """An unintended outage that reaches both of these makes the verdict unknown."""
 FINAL_READS: Final = "final reads"
+NO_RESPONSE: Final = "no response"
 
 
 def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
@@ -202,6 +205,8 @@ def _unreached_gap(nodes: Sequence[str], error: str, run: RunOutline) -> Gap:
     if len(nodes) < len(run.client_nodes):  # other nodes answered, so these more likely never joined
         remedy = "See their logs, and check their client ports."
     text = f"Clients never reached {', '.join(nodes)} ({error}). {remedy}"
+    if error != NO_RESPONSE and error_code(error) not in NOT_CONNECTED:  # the error may be the node's own
+        text = f"{', '.join(nodes)} served no request ({error}). See their logs, and check their client ports."
     return Gap("unreached-nodes", text, harmless=False, count=len(nodes))
 
 
@@ -230,7 +235,7 @@ def _refusing_nodes(
 
 def _commonest_error(operations: Iterable[Operation]) -> str:
     errors = Counter(op.completion.error for op in operations if op.completion and op.completion.error)
-    return errors.most_common(1)[0][0] if errors else "no response"
+    return errors.most_common(1)[0][0] if errors else NO_RESPONSE
 
 
 def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
@@ -239,10 +244,12 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
+    vacancies = _long_vacancies(recording, remedy)
+    yield from vacancies.values()
     if "" in groups:  # the system declares no groups
         if len(leaders := groups[""].usual_leaders) > 1:
             yield Gap("undeclared-groups", f"{len(leaders)} nodes led without any fault. {DECLARE_GROUPS}")
-        if had_faults:
+        if had_faults and not vacancies:
             yield from _unsharded_failovers(groups[""], run, advice)
         return
     with_keys = set(key_groups(recording.statuses).values())
@@ -250,14 +257,28 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     yield from _key_placement(list(groups), used)
     if not had_faults:
         return
-    changed = [name for name, group in groups.items() if _changed_leader(group, run)]
-    relevant = used or list(groups)  # all groups count if no key could be placed
+    changed = [name for name, group in groups.items() if _changed_leader(group, run) and name not in vacancies]
+    relevant = [name for name in used or groups if name not in vacancies]  # all count if no key could be placed
     unchanged = [name for name in relevant if groups[name].leaderships and name not in changed]
     if changed:
         yield f"Faults caused a change of leader in {_listed(changed)}."
     if unchanged:
         text = f"No failover was tested in {_listed(unchanged)}. {advice}"
         yield Gap("undisturbed-leader", text, count=len(unchanged))
+
+
+def _long_vacancies(recording: Recording, remedy: str) -> dict[str, Gap]:
+    """Returns a gap for each group that may be unable to fail over. Only the user knows how long that may take."""
+    history, gaps = recording.history, {}
+    for vacancy in longest_vacancies(history.operations, injected_faults(history.nemesis), recording.statuses):
+        if vacancy.seconds >= LONG_OUTAGE_S:
+            where = f" in group {vacancy.group}" if vacancy.group else ""
+            text = (
+                f"No node was seen to take over{where} while the leader {vacancy.leader} was away for "
+                f"{vacancy.seconds:.0f} s. If one should have, --max-outage makes that a failure; otherwise {remedy}."
+            )
+            gaps[vacancy.group] = Gap("undisturbed-leader", text)
+    return gaps
 
 
 def _during_main(leaderships: Iterable[Leadership], run: RunOutline) -> list[Leadership]:
@@ -315,7 +336,7 @@ def _outage(history: History, run: RunOutline, is_overdue: bool) -> Iterator[Cov
     length_s, main_s = (min(outage.end, end) - outage.begin) / NS, (end - begin) / NS
     if length_s < max(LONG_OUTAGE_S, LONG_OUTAGE_SHARE * main_s):
         return
-    text = f"No write succeeded for {length_s:.1f} s of {main_s:.0f} s, starting at {outage.begin / NS:.1f} s"
+    text = f"No write succeeded for {length_s:.1f} s of {round(main_s, 1):g} s, starting at {outage.begin / NS:.1f} s"
     follows_fault = any(event.fault is not None and event.time < outage.end for event in history.nemesis)
     unanswered_s = min(length_s, longest_gap(writes).length / NS)  # a full set may reject all additions by design
     if run.simulated or is_overdue or unanswered_s < max(FATAL_OUTAGE_S, FATAL_OUTAGE_SHARE * main_s):

@@ -19,7 +19,7 @@ from operator import attrgetter
 from statistics import median
 from typing import Any, Final, NamedTuple
 
-from raftstorm.checkers.cluster.fault_intervals import FaultInterval
+from raftstorm.checkers.cluster.fault_intervals import NEVER_NS, FaultInterval
 from raftstorm.checkers.cluster.leadership import MAX_POLL_AGE_NS, ReplicationGroup
 from raftstorm.checkers.cluster.node_timelines import NodeState, timelines_from_statuses
 from raftstorm.checkers.cluster.quorum import reaches_majority
@@ -64,6 +64,23 @@ def measure_failovers(
     return [row for row in rows if row is not None]
 
 
+class Vacancy(NamedTuple):
+    """A time in which a leader was away and no node took over, although the others had a quorum."""
+
+    seconds: float
+    leader: str
+    group: str
+
+
+def longest_vacancies(
+    operations: Sequence[Operation], faults: Sequence[FaultInterval], statuses: Sequence[Status]
+) -> list[Vacancy]:
+    """Returns the longest vacancy of each replication group in which no leader was replaced during a fault."""
+    outages = list(_outages(faults))
+    groups = _groups(operations, statuses, first_fault_ns=faults[0].from_ns) if outages else ()
+    return [vacancy for group in groups if (vacancy := group.longest_vacancy(outages))]
+
+
 class _Outage(NamedTuple):
     """A confirmed fault that stops nodes or cuts links, or that may do so without the history showing it."""
 
@@ -77,6 +94,10 @@ class _Outage(NamedTuple):
     @property
     def all_active(self) -> list[FaultInterval]:
         return [*self.already_active, self.fault]
+
+    @property
+    def release_ns(self) -> int:
+        return self.fault.release(NEVER_NS).earliest
 
 
 def _outages(faults: Sequence[FaultInterval]) -> Iterator[_Outage]:
@@ -140,7 +161,26 @@ class _Group:
                 return None  # clients were busy with other groups
         if any_overlaps(load_pauses, outage.start_ns, inf if first_write_ns is None else first_write_ns):
             return None
-        return _row(self._leaders.name, outage, leader.node, first_write_ns)
+        row = _row(self._leaders.name, outage, leader.node, first_write_ns)
+        if election and first_write_ns and min(election.seen_ns, first_write_ns) > outage.release_ns:
+            row["after_healing"] = True  # the election may have needed the old leader's vote
+        return row
+
+    def longest_vacancy(self, outages: Sequence[_Outage]) -> Vacancy | None:
+        """Returns None if the leader was never away, or if it was ever replaced while it was away."""
+        vacancies = []
+        for outage in outages:
+            leader = self._leaders.leader_at(outage.start_ns)
+            if leader is None or not self._loses_quorum(leader.node, outage):
+                continue
+            election = self._next_election(leader, outage.start_ns)
+            if election is not None and election.seen_ns <= outage.release_ns:
+                return None
+            if self._can_elect(outage, None):
+                ends_ns = [fault.release(NEVER_NS).earliest for fault in outage.all_active]
+                until_ns = min(self._last_poll_ns, *ends_ns, *(fault.from_ns for fault in outage.later))
+                vacancies.append(Vacancy((until_ns - outage.confirmed_ns) / NS, leader.node, self._leaders.name))
+        return max(vacancies, default=None)
 
     def _loses_quorum(self, leader: str, outage: _Outage) -> bool:
         if any(fault.effects & OPAQUE for fault in outage.all_active):

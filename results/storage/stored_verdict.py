@@ -126,6 +126,7 @@ class Failover(Struct):
     began_s: float = 0.0
     failover_ms: float | None = None
     meanwhile: list[str] = []
+    after_healing: bool = False
 
 
 class Recovery(Struct):

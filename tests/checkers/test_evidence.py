@@ -23,7 +23,7 @@ def op(at_s, f, outcome="ok", *, node="n1", key="k", error=None):
 def history(*operations):
     events = sorted((event for each in operations for event in each), key=lambda event: event["time"])
     return History(
-        [Event(index=at, value=1, **{**event, "type": EventType(event["type"])}) for at, event in enumerate(events)]
+        [Event(index=at, **{"value": 1, **event, "type": EventType(event["type"])}) for at, event in enumerate(events)]
     )
 
 
@@ -97,6 +97,31 @@ def test_the_simulator_needs_no_reads_and_a_file_only_gets_the_count():
 def test_every_node_must_answer_clients(on_n2, role, expected):
     findings = assess(op(0, "read"), *on_n2, statuses=[poll(1, "n2", role)], client_nodes=["n1", "n2"])
     assert gaps(findings) == expected
+
+
+@pytest.mark.parametrize(
+    ("error", "words"), [("connect: Refused", "Clients never reached n2"), ("HTTP 500", "n2 served no request")]
+)
+def test_a_node_that_may_have_sent_the_errors_is_not_called_unreached(error, words):
+    findings = assess(op(0, "read"), op(1, "write", "info", node="n2", error=error), client_nodes=["n1", "n2"])
+    assert [gap.text.startswith(words) for gap in findings if isinstance(gap, Gap)] == [True]
+
+
+@pytest.mark.parametrize(
+    ("killed", "healed_s", "elected_s", "is_stated"),
+    [(["n1"], 17, 18, True), (["n1"], 17, 16, False), (["n1"], 4, 5, False), (["n1", "n3"], 17, 18, False)],
+)
+def test_an_election_that_waits_for_the_old_leader_is_no_failover(killed, healed_s, elected_s, is_stated):
+    common = {"process": "nemesis", "f": "kill", "fault": "f1", "effects": ["stops-process"]}
+    kill = [
+        {**common, "time": at_s * NS, "type": kind, "value": {"action": action, "targets": killed}}
+        for at_s, action in ((2, "begin"), (healed_s, "end"))
+        for kind in ("invoke", "ok")
+    ]
+    statuses = [poll(1, "n1", "leader"), poll(1, "n2", "follower"), poll(1, "n3", "follower")]
+    findings = assess(kill, statuses=[*statuses, poll(elected_s, "n2", "leader", term=1)])
+    assert ("while the leader n1 was away for 15 s" in str(findings)) == is_stated
+    assert ("Faults caused a change of leader." in findings) != is_stated
 
 
 @pytest.mark.parametrize(("role", "text"), [("leader", "n1 stayed leader"), ("follower", "No node but n1 was seen")])

@@ -316,8 +316,9 @@ def _upper_quartile_s(sorted_ns: Sequence[int]) -> float | None:
 
 
 def _undisturbed_failovers_s(failovers: Sequence[Failover]) -> dict[str, float]:
-    """Returns the failover times that no other fault prolonged, by fault id."""
-    return {row.fault: row.failover_ms / 1000 for row in failovers if row.failover_ms and not row.meanwhile}
+    """Returns the failover times that no other fault prolonged, and that did not wait for the healing, by fault id."""
+    undisturbed = (row for row in failovers if not row.meanwhile and not row.after_healing)
+    return {row.fault: row.failover_ms / 1000 for row in undisturbed if row.failover_ms}
 
 
 class EpisodeFaults(NamedTuple):

@@ -70,6 +70,14 @@ def test_only_faults_that_remove_the_leader_and_leave_a_quorum_count(
     assert [row["failover_ms"] for row in measure_failovers(timed(OPERATIONS).operations, faults, STATUSES)] == times_ms
 
 
+@pytest.mark.parametrize(("healed_s", "after_healing"), [(2.3, True), (2.6, False)])
+def test_an_election_after_the_healing_is_marked(healed_s: float, after_healing: bool) -> None:
+    kill = fault("kill", targets=["n1"])
+    kill.end = kill.healed = replace(kill.begun, time=round(healed_s * 1e9))
+    [row] = measure_failovers(timed(OPERATIONS).operations, [kill], STATUSES)
+    assert row.get("after_healing", False) == after_healing
+
+
 def load(at_s: float, per_second: int) -> Event:
     value = {"per_second": per_second}
     return Event(index=0, time=round(at_s * 1e9), process=NEMESIS, type=EventType.OK, f=LOAD, value=value)
