@@ -218,3 +218,9 @@ def test_reads_are_compared_with_their_guarantee(verdict: str, reached: str, exp
     mode = {"mode": "linearizable", "promised": ["linearizable"], "reached": [reached], "verdict": verdict}
     checker = {"checker": "read-consistency", "verdict": verdict, "details": {"modes": [mode]}}
     assert f"Reads         {expected}" in summary({"verdict": verdict, "checkers": [checker]}, width=120).splitlines()
+
+
+@pytest.mark.parametrize(("kind", "is_shown"), [("node-logs", True), ("outage", False)])
+def test_only_warnings_that_may_explain_an_anomaly_accompany_it(kind: str, is_shown: bool) -> None:
+    verdict = {"verdict": "invalid", "anomalies": [STALE], "gaps": [{"kind": kind, "text": "n1 logged KeyError."}]}
+    assert ("n1 logged KeyError." in summary(verdict, width=80)) == is_shown
