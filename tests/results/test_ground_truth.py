@@ -281,6 +281,10 @@ def test_a_write_between_two_polls_is_not_attributed_to_the_earlier_leader():
     assert checked_facts("small quorum", 9, indexes=True)
 
 
+def test_no_fault_after_the_first_miss_is_listed_for_a_loss_at_a_failover():
+    assert checked_facts("early response", 8, indexes=False)["failure"]
+
+
 def dense_schedule(guilty, position):
     """Returns 60 brief faults on followers, which do no harm, and the guilty fault as number `position`."""
     faults, now = [], 1.0

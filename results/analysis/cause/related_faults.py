@@ -179,7 +179,8 @@ def before_wrong_result(
         twice = (op for op in evidence.on_key(first.key) if is_listing(op) and op.value.count(first.invoke.value) > 1)
         return in_interval(first.invoke.time, next(twice, wrong).done_ns, [], evidence)
     if miss := missed_delete(operations, evidence) or find_miss(kind, operations, evidence):
-        around_write = miss.write.invoke.time, min(miss.written + NEAR_NS, wrong.done_ns)
+        _, first_missed = disappearance(miss, evidence)
+        around_write = miss.write.invoke.time, min(miss.written + NEAR_NS, first_missed.done_ns)
         if at_failover and evidence.during(*around_write):  # the read that shows the loss may come much later
             return in_interval(*around_write, servers_of(miss.write, evidence), evidence)
         return before_miss(miss, evidence)
