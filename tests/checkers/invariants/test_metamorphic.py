@@ -50,6 +50,12 @@ pytestmark = pytest.mark.heavy
 Events = list[Event]
 
 
+@pytest.fixture(autouse=True)
+def no_fixed_allowance(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A copy under a second key keeps the share of a queue's excused elements, but doubles their number."""
+    monkeypatch.setattr("raftstorm.checkers.invariants.total_queue.FEW_EXCUSED", 0)
+
+
 @dataclass(frozen=True)
 class Subject:
     """A checker, a generator of its histories, and a renaming of values (None if they cannot be renamed)."""

@@ -185,7 +185,7 @@ def test_a_crash_replays_identically_in_another_checkout(replay: Replay) -> None
     result = replay(folder, "--node-source", "there")
     assert (result["identical"], [each["failure"] for each in result["failures"]]) == (
         True,
-        ['"Crash freedom" violated'],
+        ["crash: AssertionError at storage/recovery.py in recover"],
     )
 
 
