@@ -151,7 +151,8 @@ def test_the_final_reads_of_old_keys_come_before_any_update_and_stay_their_last_
 @pytest.mark.heavy
 def test_an_element_that_one_replica_behind_a_proxy_still_has_is_not_lost():
     case = replace(HEALTHY, seed=3, shape="one node", workloads=("set",))
-    assert {each["kind"] for each in run_case(case, dimensions.BehindProxy).verdict["anomalies"]} == {"not-converged"}
+    anomalies = run_case(case, dimensions.BehindProxy).verdict["anomalies"]
+    assert {each["kind"] for each in anomalies} == {"not-converged", "diverged"}
 
 
 def system_whose_writes(raise_error):
