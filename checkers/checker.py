@@ -7,7 +7,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any, Protocol, TypeVar
+from functools import cached_property, wraps
+from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, Protocol, TypeVar
 
 from raftstorm.checkers.verdict import Result
 
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
 
 A = TypeVar("A")
 B = TypeVar("B")
+P = ParamSpec("P")
 
 
 class OutOfTime(Exception):
@@ -70,6 +72,24 @@ class Recording:
     """The status polls from status.jsonl. They show an anomaly only if the cluster does not recover."""
     exits: Sequence[Mapping[str, Any]] = ()
     """The ends of server processes, as in run.json."""
+
+    @cached_property
+    def _derived(self) -> list[tuple[object, Any]]:
+        return []
+
+
+def derived_once(derive: Callable[Concatenate[Recording, P], B]) -> Callable[Concatenate[Recording, P], B]:
+    """Keeps a function's result with its recording, for the checkers that share it. They must not change it."""
+
+    @wraps(derive)
+    def cached(recording: Recording, /, *args: P.args, **kwargs: P.kwargs) -> B:
+        call = derive, args, kwargs  # these need not be hashable
+        if all(earlier != call for earlier, _ in recording._derived):
+            recording._derived.append((call, derive(recording, *args, **kwargs)))
+        result: B = next(result for earlier, result in recording._derived if earlier == call)
+        return result
+
+    return cached
 
 
 class Checker(Protocol):

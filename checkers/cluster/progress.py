@@ -122,6 +122,9 @@ class Backlog:
         self._incomplete: defaultdict[Key, dict[Hashable, _Request]] = defaultdict(dict)
         """The requests that were sent, whether accepted or not, by set and element."""
         self._complete_or_removed: defaultdict[Key, set[Hashable]] = defaultdict(set)
+        self._first_added: dict[Key, int] = {}
+        self._unsettled: set[Key] = set()
+        """The tracked sets that may have a waiting request. Failed requests stay in `_incomplete` for good."""
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
@@ -143,6 +146,7 @@ class Backlog:
         if event.f not in ("add", "remove"):
             return
         element = canonical(event.value)
+        self._first_added.setdefault(event.key, event.index)
         if event.f == "remove":  # no read need show the element any more
             self._complete_or_removed[event.key].add(element)
             self._incomplete[event.key].pop(element, None)
@@ -156,6 +160,7 @@ class Backlog:
             request.is_accepted = True
             request.accepted_ns = time_ns
             if invoke.key in self.reads:
+                self._unsettled.add(invoke.key)
                 self.newest_accepted_ns = max(self.newest_accepted_ns, invoke.time)
 
     def _observe_read(self, invoke: Event, response: Event) -> None:
@@ -168,6 +173,8 @@ class Backlog:
                 self._advance(key, new_elements, response.time)
         if key not in self.reads or self.reads[key].time <= invoke.time:
             self.reads[key] = invoke
+        if requests:
+            self._unsettled.add(key)
 
     def _advance(self, key: Key, elements: set[Hashable], seen_ns: int) -> None:
         """Records that a read has shown these elements for the first time."""
@@ -194,9 +201,10 @@ class Backlog:
             self.pauses.append(pause)
 
     def _waiting_requests(self) -> list[_Request]:
-        tracked_keys = [key for key in self._incomplete if key in self.reads]
-        requests = [request for key in tracked_keys for request in self._incomplete[key].values()]
-        return [request for request in requests if request.is_accepted]
+        keys = sorted(self._unsettled, key=self._first_added.__getitem__)
+        waiting = [request for key in keys for request in self._incomplete[key].values() if request.is_accepted]
+        self._unsettled = {request.invoke.key for request in waiting}
+        return waiting
 
     def _without_overtaken(self, waiting: list[_Request]) -> list[_Request]:
         return [request for request in waiting if request.accepted_ns >= self.newest_complete_ns]

@@ -18,7 +18,7 @@ node may well answer polls. progress.py and tolerance.py track the rule's other 
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
 from math import inf
@@ -33,7 +33,7 @@ from raftstorm.checkers.cluster.responses import CLIENT_BUG, TIMEOUTS, ResponseC
 from raftstorm.checkers.cluster.standbys import Standbys, error_template
 from raftstorm.checkers.cluster.tolerance import Tolerance
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, NOT_LEADER, Event, EventType
-from raftstorm.checkers.fault_effects import CRASHES, Effect
+from raftstorm.checkers.fault_effects import CRASHES, Effect, effects_of
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_read_only, operation
 from raftstorm.checkers.operations.transaction_conditions import CONDITIONS
@@ -151,7 +151,9 @@ class Silences:
         self._polled_roles: dict[str, str | None] = {}
         self._standbys = Standbys(self._polled_roles)
         self.tolerance = Tolerance(nodes, self._roles, self._polled_roles, terms.limit_s)
-        self._nemesis: list[Event] = []
+        self._harmful = {Effect.DAMAGES_FILES} if terms.durable else {Effect.DAMAGES_FILES, *CRASHES}
+        self._nemesis: dict[str | None, list[Event]] = {}
+        """By fault id. A fault that cannot have destroyed data is dropped when it has been healed."""
         self._first_fault_ns = inf
         self._invocations: dict[int | str, Event] = {}
         self._workload_of_key: dict[str | None, str] = {}
@@ -169,6 +171,9 @@ class Silences:
         """When the latest request that each service answered was sent."""
         self._rejections: Counter[Service] = Counter()
         self._failed_requests: dict[Service, Silence] = {}
+        self._recently_failed: dict[Service, Silence] = {}
+        """Those with a failure since `_restart_ns`. Retired keys stay silent for good, so `restart` skips the rest."""
+        self._restart_ns = 0
         self._failed_polls: dict[Service, Silence] = {}
 
     # What must work, and what does not.
@@ -186,7 +191,7 @@ class Silences:
 
     def _is_full(self, update: Service) -> bool:
         """Returns whether the updates of a key fail with an error that needs no fault."""
-        silence = self._failed_requests.get(update)  # its commonest error may be that of the standbys
+        silence = self._recently_failed.get(update)  # its commonest error may be that of the standbys
         return silence is not None and any(error_template(each) in self._full_keys.values() for each in silence.errors)
 
     def _wholes(self, of_key: Service) -> list[Service]:
@@ -212,19 +217,25 @@ class Silences:
         """Returns the services that worked before the faults, but have answered no request sent since this time."""
         return [each for each in self._worked if not self.has_served(each, since_ns) and self.is_required(each)]
 
-    def current(self) -> dict[Service, Silence]:
-        """Returns the silences of the required services. Call it only between faults."""
+    def _silence(self, service: Service) -> Silence | None:
+        silence = self._failed_requests.get(service)
+        return silence if silence is None or service in self._recently_failed else silence.restarted(self._restart_ns)
+
+    def current(self, of_keys: Iterable[Service] | None = None) -> dict[Service, Silence]:
+        """Returns the silences of the required services. Call it only between faults.
+
+        `of_keys` limits those of keys that have not failed since the last fault, of which a long run has many."""
         # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
         silences = dict(self._failed_polls) if self._up_before_faults.issuperset(self._nodes) else {}
-        for service, silence in self._failed_requests.items():
-            if self.is_required(service):
+        for service in self._failed_requests if of_keys is None else (*self._worked, *self._recently_failed, *of_keys):
+            if (silence := self._silence(service)) and self.is_required(service):
                 last_failed_poll_ns = silences[service].until_ns if service in silences else 0
                 silences[service] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
         return silences
 
     @property
     def is_any_overdue(self) -> bool:
-        return any(silence.length_s >= self._terms.limit_s for silence in self.current().values())
+        return any(silence.length_s >= self._terms.limit_s for silence in self.current(()).values())
 
     def excuse(self, service: Service, time_ns: float = inf) -> str | None:
         """Returns why a service need not work at this time: a fault has destroyed data that it may depend on."""
@@ -247,12 +258,12 @@ class Silences:
 
     def damaged_nodes(self, from_ns: int, until_ns: float) -> set[str]:
         """Returns the nodes that may have lost synced data to a fault in this period."""
-        harmful = {Effect.DAMAGES_FILES} if self._terms.durable else {Effect.DAMAGES_FILES, *CRASHES}
-        events = [event for event in self._nemesis if event.time <= until_ns]
+        events = [event for own in self._nemesis.values() for event in own if event.time <= until_ns]
+        events.sort(key=lambda event: (event.time, event.index))
         if not self._terms.durable and any(event.f == FINAL_RESTART for event in events):
             return set(self._roles)
         faults = [fault for fault in fault_intervals(events, FaultInterval) if fault.in_force]
-        harmed = [fault for fault in faults if fault.effects & harmful and fault.until_ns >= from_ns]
+        harmed = [fault for fault in faults if fault.effects & self._harmful and fault.until_ns >= from_ns]
         return {node for fault in harmed for node in fault.names("targets")}
 
     # Gathering the evidence.
@@ -284,11 +295,11 @@ class Silences:
 
     def restart(self, time_ns: int) -> None:
         """Restarts the timing of all silences, because a fault or a hook has just acted on the nodes."""
-        for service, silence in self._failed_requests.items():
+        for service, silence in sorted(self._recently_failed.items(), key=lambda item: item[1].first_failed_ns):
             self._keep_if_overdue(service, silence)
         self._rejections.clear()
-        for silences in (self._failed_requests, self._failed_polls):
-            silences.update({service: silence.restarted(time_ns) for service, silence in silences.items()})
+        self._recently_failed, self._restart_ns = {}, time_ns
+        self._failed_polls = {service: silence.restarted(time_ns) for service, silence in self._failed_polls.items()}
 
     def kind(self, invoke: Event) -> Kind:
         workload = None if invoke.key is None else self._workload_of_key.get(invoke.key)
@@ -309,7 +320,12 @@ class Silences:
         return found
 
     def _observe_nemesis(self, event: Event) -> None:
-        self._nemesis.append(event)
+        if event.fault is not None or event.f in (HEAL, FINAL_RESTART):
+            self._nemesis.setdefault(event.fault, []).append(event)
+        for fault in fault_intervals(self._nemesis.get(event.fault, ()), FaultInterval):
+            is_harmless = not any(effects_of(each) & self._harmful for each in fault.recorded)
+            if is_harmless and (fault.lifted or not fault.in_force):
+                del self._nemesis[fault.id]
         if event.f == HEAL or self.quiet.is_disturbance(event):
             self._first_fault_ns = min(self._first_fault_ns, event.time)
         if self.quiet.is_disturbance(event):
@@ -386,7 +402,7 @@ class Silences:
         self._end_silences(services, invoke.time)
 
     def _record_failure(self, service: Service, invoke: Event, event: Event, ruled_out: Sequence[str | None]) -> None:
-        silence = self._failed_requests.get(service)
+        silence = self._silence(service)
         max_pause_ns = self._terms.limit_s * NS / 2 + 3 * (event.time - invoke.time)  # probes wait for each other
         if silence is None:
             silence = Silence(event.time, event.time, event.time, self._served_ns.get(service, 0))
@@ -394,7 +410,7 @@ class Silences:
             # Nobody tried for a long time, and no poll follows this service, so it may have worked meanwhile.
             self._keep_if_overdue(service, silence)
             silence = silence.restarted(event.time)
-        self._failed_requests[service] = silence
+        self._failed_requests[service] = self._recently_failed[service] = silence
         # A request that was sent before the silence began does not extend it: others may have been served since.
         if invoke.time >= silence.since_ns:
             silence.until_ns = max(silence.until_ns, invoke.time)
@@ -405,8 +421,8 @@ class Silences:
         for service in services:
             if sent_ns > self._served_ns.get(service, -1):
                 self._served_ns[service] = sent_ns
-            if service in self._failed_requests:
-                self._keep_if_overdue(service, self._failed_requests.pop(service))
+            if self._failed_requests.pop(service, None) and service in self._recently_failed:
+                self._keep_if_overdue(service, self._recently_failed.pop(service))
 
     def _keep_if_overdue(self, service: Service, silence: Silence) -> None:
         """A silence of the cluster or of a node is not kept, since it may span a pause of the load. Its parts are."""

@@ -76,11 +76,15 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     yield from _outage(recording.history, run, is_overdue)
     delay = run.delay
     if delay is not None and delay.overloaded:
+        subject, advice = "The machine was overloaded: the harness", "Stop other jobs or lower --rate."
+        if delay.is_self_inflicted:
+            subject = "The harness was overloaded by its own CPU time, which includes the clients': it"
+            advice = "Lower --rate."
         yield Gap(
             "overload",
-            f"The machine was overloaded: the harness was kept waiting for {delay.total_s:.1f} s of "
+            f"{subject} was kept waiting for {delay.total_s:.1f} s of "
             f"{delay.measured_s:.0f} s, up to {delay.max_s:.2f} s at once. Timeouts and outages may not be the "
-            "system's fault. Stop other jobs or lower --rate.",
+            f"system's fault. {advice}",
         )
 
 

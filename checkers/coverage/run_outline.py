@@ -26,10 +26,21 @@ class SchedulingDelay(msgspec.Struct):
     max_s: float = 0.0
     by_second: list[tuple[int, float]] | None = None
     """The delay in each second of the run that had much of it. Releases before 0.9 did not record that."""
+    own_s: float = 0.0
+    """The part of `total_s` in which the harness itself was computing. Releases up to 0.10 did not record it."""
+    own_max_s: float = 0.0
+    """The same part of `max_s`."""
 
     @property
     def overloaded(self) -> bool:
         return self.total_s > MAX_LATE_SHARE * max(self.measured_s, MAX_DELAY_S) or self.max_s > MAX_DELAY_S
+
+    @property
+    def is_self_inflicted(self) -> bool:
+        """True if the harness's own CPU time accounts for most of what makes the run `overloaded`."""
+        if self.total_s > MAX_LATE_SHARE * self.measured_s:
+            return self.own_s > self.total_s / 2
+        return self.own_max_s > self.max_s / 2
 
 
 class PlannedStep(msgspec.Struct, omit_defaults=True):

@@ -22,7 +22,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.checker import Recording, derived_once
 from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
 from raftstorm.checkers.cluster.leadership import polled_groups
 from raftstorm.checkers.cluster.node_timelines import LEADER, is_up
@@ -280,6 +280,7 @@ def _lasting_leaders(polls: Polls, seconds: float) -> list[str]:
     return sorted(node for node, seen in roles.items() if seen == {LEADER})
 
 
+@derived_once
 def track_silences(recording: Recording, run: RunOutline) -> Silences:
     """Replays a run's events and polls in time order, to find who is silent at its end."""
     silences = Silences(run.client_nodes, run.recovery or RecoveryTerms(inf), run.roles, run.owners)

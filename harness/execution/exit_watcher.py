@@ -19,18 +19,22 @@ from __future__ import annotations
 
 import asyncio
 import logging
+from bisect import bisect_left
 from collections import Counter
-from collections.abc import Awaitable, Callable, Coroutine, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
+from math import inf
+from operator import attrgetter
 from typing import Any, Final, TypeVar
 
 import msgspec
 
-from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
+from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event
 from raftstorm.checkers.fault_effects import SILENT, Effect
 from raftstorm.checkers.servers.server_exits import (
     ORDERLY_CODES,
+    QUIT_DELAY_NS,
     RECENT_NS,
     Downtime,
     ServerExit,
@@ -82,6 +86,8 @@ class _Server:
         self._system = system
         self.node = node
         self.exits: list[ServerExit] = []
+        self.reviewed = 0
+        """How many of the `exits` have been compared with all that is known about the faults."""
         self.inspected_ns = 0
         self.down = False
         self._records_read = 0
@@ -138,17 +144,46 @@ class _Faults:
 
     def __init__(self) -> None:
         self.events: list[Event] = []
-        self.downtimes: list[Downtime] = []
+        self._events_of: dict[str, list[Event]] = {HEAL: []}
+        """By the id of their fault. The name of an event that has none, such as the final restart, takes its place."""
+        self._downtimes: dict[str, list[Downtime]] = {}
+        self._unhealed: set[str] = set()
 
-    def add(self, event: Event) -> None:
+    def add(self, event: Event) -> int:
+        """Returns the time from which the event may change what explains an exit."""
+        if event.fault is None and event.f not in (HEAL, FINAL_RESTART):
+            return event.time
         self.events.append(event)
-        self.downtimes = downtimes(self.events)
+        own = event.fault or event.f
+        self._events_of.setdefault(own, []).append(event)
+        for fault in self._events_of if own == HEAL else [own]:
+            periods = self._downtimes[fault] = downtimes([*self._events_of[fault], *self._events_of[HEAL]])
+            is_active = any(each.in_force and not each.lifted for each in self._intervals([fault]))
+            if is_active or any(period.end is None for period in periods):
+                self._unhealed.add(fault)
+            else:
+                self._unhealed.discard(fault)
+        return 0 if own == HEAL else self._events_of[own][0].time
+
+    def _active_since(self, time_ns: int) -> set[str]:
+        recent = self.events[bisect_left(self.events, time_ns, key=attrgetter("time")) :]
+        return self._unhealed | {event.fault or event.f for event in recent}
+
+    def _intervals(self, faults: Iterable[str]) -> list[FaultInterval]:
+        events = [event for fault in (*faults, HEAL) for event in self._events_of[fault]]
+        return fault_intervals(sorted(events, key=attrgetter("time")), FaultInterval)
 
     def holding(self, name: str) -> list[Downtime]:
-        return [period for period in self.downtimes if name in period.targets and period.end is None]
+        periods = (period for fault in self._unhealed for period in self._downtimes[fault])
+        return [period for period in periods if name in period.targets and period.end is None]
 
     def covering(self, exited: ServerExit) -> list[Downtime]:
-        return [period for period in self.downtimes if period.covers(exited)]
+        faults = self._active_since(exited.earliest - QUIT_DELAY_NS)
+        periods = (period for fault in faults for period in self._downtimes[fault] if period.covers(exited))
+        return sorted(periods, key=attrgetter("begin"))
+
+    def is_crash(self, exited: ServerExit) -> bool:
+        return not exited.expected and is_crash(exited, self.covering(exited))
 
     def is_failed_restart(self, exited: ServerExit) -> bool:
         """Returns whether a server has exited during a fault, other than by design or by that fault's own kill."""
@@ -168,10 +203,10 @@ class _Faults:
 
     def faulty_dependencies(self, node: Node, exited: ServerExit) -> list[str]:
         since_ns = exited.earliest - RECENT_NS  # a service may notice a broken connection only when it next uses it
-        if any(event.f == FINAL_RESTART and event.time >= since_ns for event in self.events):
+        if any(event.time >= since_ns for event in self._events_of.get(FINAL_RESTART, ())):
             return list(node.layout.dependencies)
         faulty_nodes: set[str] = set()
-        for fault in fault_intervals(self.events, FaultInterval):
+        for fault in self._intervals(self._active_since(min(since_ns, exited.started))):
             # A silent drop never ends for the process that had the connection.
             is_silenced = fault.details.get(SILENT) and fault.effective and node.name in fault.names("targets")
             had_connection = exited.started <= fault.onset().latest <= exited.time
@@ -263,7 +298,7 @@ class ExitWatcher:
         self._faults = _Faults()
         self._count_failures = count_failures
         self._logged_failures: Counter[str] = Counter()
-        self._exits_with_log_read: list[ServerExit] = []
+        self._exits_with_log_read: set[tuple[str, int]] = set()
         self._watchdog = Watchdog(world, system, self.is_held, self._faults.has_left_down)
         self._starting = False
         # These three keep anything from being reported twice.
@@ -281,9 +316,14 @@ class ExitWatcher:
 
     def observe(self, event: Event) -> None:
         if event.process == NEMESIS:
-            self._faults.add(event)
+            self._review_since(self._faults.add(event))
             if isinstance(event.value, dict) and event.value.get("action") in ("begin", "heal"):
                 self._watchdog.healing = event.value["action"] == "heal"
+
+    def _review_since(self, time_ns: float) -> None:
+        for server in self._servers:
+            while server.reviewed and server.exits[server.reviewed - 1].time >= time_ns:
+                server.reviewed -= 1
 
     def is_held(self, name: str) -> bool:
         """Returns whether an active fault has taken this server down or may do so, and will start it when it heals."""
@@ -326,12 +366,13 @@ class ExitWatcher:
         return working.result()
 
     async def _watch(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
+        self._review_since(-inf)  # the previous watch may have been cancelled halfway
         while True:
             if self._accidents is not None:
                 await self._accidents.poll()
             await self._report_exits(on_crash)
             for server in self._servers:
-                if server.down and server.exits and not is_crash(server.exits[-1], self._faults.downtimes):
+                if server.down and server.exits and not self._faults.is_crash(server.exits[-1]):
                     self._watchdog.on_down(server.node, server.exits[-1])
             if self._world.has_unretrieved(PluginError):  # a hook has failed, and its node would stay out of service
                 self._world.raise_unretrieved()
@@ -339,10 +380,14 @@ class ExitWatcher:
             await self._inspect([server for server in self._servers if self._is_due(server)])
 
     async def _report_exits(self, on_crash: Callable[[ServerExit], Awaitable[None]]) -> None:
-        for exited in self.exits:
+        due = []
+        for server in self._servers:
+            due += server.exits[server.reviewed :]
+            server.reviewed = len(server.exits)
+        for exited in sorted(due, key=attrgetter("time")):
             if exited in self._reported_crashes:
                 continue
-            if is_crash(exited, self._faults.downtimes) or await self._check_for_panic(exited):
+            if self._faults.is_crash(exited) or await self._check_for_panic(exited):
                 self._reported_crashes.append(exited)
                 await on_crash(exited)
             elif self._faults.is_failed_restart(exited):
@@ -355,9 +400,9 @@ class ExitWatcher:
     async def _check_for_panic(self, exited: ServerExit) -> bool:
         """Returns True if the node's log has gained an anomaly. Later calls for the same exit return False."""
         is_orderly = exited.expected or exited.code in ORDERLY_CODES
-        if self._count_failures is None or exited in self._exits_with_log_read or is_orderly:
+        if self._count_failures is None or (exited.node, exited.time) in self._exits_with_log_read or is_orderly:
             return False
-        self._exits_with_log_read.append(exited)
+        self._exits_with_log_read.add((exited.node, exited.time))
         if any(Effect.IMPAIRS_DISK in period.effects for period in self._faults.covering(exited)):
             return False  # the fault may yet record that refusing to start was right
         node = next(server.node for server in self._servers if server.node.name == exited.node)

@@ -86,6 +86,8 @@ INTERRUPT_GRACE_S: Final = 5.0
 """How long a run that is interrupted after its main phase may take to finish by itself."""
 MIN_MAIN_NS: Final = 5_000_000_000
 """A search that is out of time still leaves a run this much of its main phase."""
+LONG_RUN_S: Final = 300.0
+"""A run of this length is checked while it is recorded, as a live run is."""
 CONNECTION_SAMPLES_S: Final = (0.5, 4.0, 15.0)
 """The pause before each look at the nodes' open connections."""
 
@@ -445,6 +447,8 @@ class Runner:
             if self._plan.experiment.steered and coordinator.steering is not None:
                 background.append(world.spawn(self._stop_when_idle(coordinator.steering), name="idle"))
                 background.append(world.spawn(run_online_checker(self._folder, self._control.publish), name="checker"))
+            elif self._plan.experiment.time_limit >= LONG_RUN_S:
+                background.append(world.spawn(run_online_checker(self._folder, self._announce), name="checker"))
             await self._run_until_cutoff(coordinator)
             await self._verify_drift(world, cluster)
         finally:
@@ -452,6 +456,13 @@ class Runner:
                 task.cancel()
             self._run_file.save(scheduling_delay=msgspec.to_builtins(delay))
             self._save_results_of(coordinator)
+
+    def _announce(self, event: Mapping[str, Any]) -> None:
+        """Reports what the online checker has found, or that it has given up."""
+        text = f"anomaly at {event['at_s']:.1f} s: {event['text']}" if "kind" in event else event["text"]
+        log.warning("%s", text)
+        self._display.echo(text)
+        self._control.publish(event)
 
     async def _watch_connections(self, world: RealWorld, cluster: Cluster) -> None:
         """Records which role connects to which, since a compose file misses the addresses in a service's own code."""

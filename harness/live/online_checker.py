@@ -4,8 +4,8 @@ Checking a prefix gives no false positives. Invocations are recorded before they
 from an unrecorded operation, and pending operations count as indeterminate. Only the workloads' checkers run, since
 later events cannot undo their anomalies.
 
-To stay cheap, it drops registers that clients no longer use, and sleeps in proportion to the last round's CPU time.
-Other objects are kept: the loss of a lock may only show in other requests.
+To stay cheap, it drops the keys that clients no longer use, and sleeps in proportion to the last round's CPU time.
+Objects that depend on each other are kept: the loss of a lock may only show in other requests.
 """
 
 from __future__ import annotations
@@ -14,14 +14,14 @@ import os
 import sys
 import threading
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Iterable, Iterator
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 import msgspec
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.events import Event
+from raftstorm.checkers.events import NEMESIS, Event
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Anomaly, Verdict
 from raftstorm.harness import plugins
@@ -37,9 +37,12 @@ CPU_SHARE: Final = 0.1
 MIN_WAIT_S: Final = 1.0
 CHECKER_BUDGET_S: Final = 5.0
 """Each checker's budget per round. Harder cases are left to the final check."""
-REGISTER_OPERATIONS: Final = ("read", "write", "cas")
+INDEPENDENT_OPERATIONS: Final = frozenset(
+    {"read", "write", "cas", "add", "remove", "contains", "enqueue", "dequeue", "abandon-delivery", "append", "r", "w"}
+)
+"""A valid history stays valid without a key that has only these operations, or these steps of transactions."""
 IDLE_EVENTS: Final = 10_000
-"""A register is dropped after this many events that do not involve it."""
+"""Such a key is dropped after this many events that do not involve it."""
 MAX_EVENTS: Final = 200_000
 """Limits memory to about 500 MB."""
 
@@ -54,32 +57,44 @@ class HistoryTail:
         self._last: dict[str, int] = {}
         """The index of each key's last event."""
         self._others: set[str] = set()
-        """The keys that are not registers."""
+        """The keys that have other operations."""
         self._retired: set[str] = set()
         self.events: list[Event] = []
 
     def read(self) -> None:
         """Reads the complete lines written since the last call."""
         lines, newline, self._rest = (self._rest + self._file.read()).rpartition(b"\n")
-        for event in self._decoder.decode_lines(lines + newline):
-            if event.key not in self._retired:
-                self.events.append(event)
-                if event.key is not None:
-                    self._last[event.key] = event.index
-                    if event.f not in REGISTER_OPERATIONS:
-                        self._others.add(event.key)
+        for event in self._without_retired(self._decoder.decode_lines(lines + newline)):
+            self.events.append(event)
+            for f, key, *_ in _steps(event) or [(event.f, event.key)]:
+                if key is not None:
+                    self._last[key] = event.index
+                    if f not in INDEPENDENT_OPERATIONS:
+                        self._others.add(key)
 
     def forget(self) -> None:
-        """Drops the events of idle registers from memory.
-
-        Later operations on those registers are left to the final check."""
+        """Drops the events of idle keys from memory. Later operations on them are left to the final check."""
         if not self.events:
             return
         before = self.events[-1].index - IDLE_EVENTS
         if idle := {key for key, last in self._last.items() if last < before and key not in self._others}:
             self._retired |= idle
             self._last = {key: last for key, last in self._last.items() if key not in idle}
-            self.events = [event for event in self.events if event.key not in idle]
+            self.events = [*self._without_retired(self.events)]
+        if not self._others:  # a fault may excuse the loss of a lock
+            self.events = [event for event in self.events if event.process != NEMESIS or event.index >= before]
+
+    def _without_retired(self, events: Iterable[Event]) -> Iterator[Event]:
+        for event in events:
+            if steps := _steps(event):
+                if kept := [step for step in steps if step[1] not in self._retired]:
+                    yield msgspec.structs.replace(event, value=kept)
+            elif event.key not in self._retired:
+                yield event
+
+
+def _steps(event: Event) -> list[Any]:
+    return event.value if event.f == "txn" and isinstance(event.value, list) else []
 
 
 def find_anomaly(experiment: Experiment, events: list[Event], kinds: Collection[str] = ()) -> dict[str, Any] | None:

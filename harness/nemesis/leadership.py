@@ -127,6 +127,10 @@ class Leadership:
     def groups(self) -> dict[str, Group]:
         horizon = max(self._key_used_ns.values(), default=0) - RECENT_USE_NS
         used = {self.key_groups.get(key) for key, time_ns in self._key_used_ns.items() if time_ns >= horizon}
+        can_locate = hasattr(self._system, "group_of")
+        for key, time_ns in [*self._key_used_ns.items()]:
+            if time_ns < horizon and (key in self.key_groups or not can_locate):
+                del self._key_used_ns[key]
         return {name: self._group(name, members, name in used) for name, members in self.group_statuses().items()}
 
     def _group(self, name: str, members: Mapping[str, Status | None], in_use: bool) -> Group:

@@ -89,6 +89,7 @@ class Nemesis:
         self._leader: str | None = None
         self._deposed: str | None = None
         self._lifecycles: dict[str, FaultLifecycle] = {}
+        self._unfinished: list[tuple[FaultLifecycle, Task[None]]] = []
         self._tasks: dict[str, Task[None]] = {}
 
     def look(self) -> ClusterView:
@@ -115,7 +116,11 @@ class Nemesis:
 
     def busy_nodes(self) -> frozenset[str]:
         """Returns the nodes that an active fault holds."""
-        return frozenset(name for lifecycle in self._lifecycles.values() for name in lifecycle.held)
+        return frozenset(name for lifecycle in self._active() for name in lifecycle.held)
+
+    def _active(self) -> list[FaultLifecycle]:
+        self._unfinished = [(each, task) for each, task in self._unfinished if not task.done() or each.absent]
+        return [lifecycle for lifecycle, _ in self._unfinished]
 
     def _random_ready_node(self, statuses: Mapping[str, Status | None], busy: frozenset[str]) -> str | None:
         """Chooses a random ready node to target as the leader, for systems that do not report one."""
@@ -167,13 +172,14 @@ class Nemesis:
         fault = lifecycle.fault
         self._lifecycles[fault] = lifecycle
         self._tasks[fault] = self._world.spawn(lifecycle.run(), name=f"fault-{fault}")
+        self._unfinished.append((lifecycle, self._tasks[fault]))
         return self._tasks[fault]
 
     def holders(self, node: str) -> list[FaultLifecycle]:
-        return [lifecycle for lifecycle in self._lifecycles.values() if node in lifecycle.held]
+        return [lifecycle for lifecycle in self._active() if node in lifecycle.held]
 
     def absent_nodes(self) -> list[str]:
-        return [node for lifecycle in self._lifecycles.values() for node in lifecycle.absent]
+        return [node for lifecycle in self._active() for node in lifecycle.absent]
 
     def _on_idle(self, idle: Begin) -> None:
         task = f"extra-{idle.kind}"

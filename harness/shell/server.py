@@ -153,13 +153,15 @@ async def read_exits(node: Node, now: Callable[[], int], *, skip: int = 0) -> li
     if node.server is not None:
         return (await node.server.exits(now))[skip:]
     file = shlex.quote(f"{node.layout.state}/{EXITS_FILE}")
+    first = f"first=$(grep -asn '^exit ' {file} | tail -n +{skip + 1})"
+    new = f'{first}; [ -z "$first" ] || tail -n "+${{first%%:*}}" {file}'
     sent = now()
-    output = await run_checked(node, "read the server's exits", f"cat {file} 2>/dev/null; cat /proc/uptime")
+    output = await run_checked(node, "read the server's exits", f"{new} 2>/dev/null; cat /proc/uptime")
     received = now()  # the node read its uptime between `sent` and `received`
     records, _, uptime = output.rstrip().rpartition("\n")
     uptime_s = float(uptime.split()[0])
     exits = []
-    for record in f"\n{records}".split("\nexit ")[1 + skip :]:
+    for record in f"\n{records}".split("\nexit ")[1:]:
         header, *log = record.split("\n")
         code, *times = header.split()
         since_start, since_end = (round((uptime_s - float(time)) * 1e9) for time in times)

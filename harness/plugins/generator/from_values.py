@@ -43,7 +43,7 @@ def once(source: Recipe) -> Generator:
 
 def sequence(generators: Sequence[Generator]) -> Generator:
     """Runs generators in order, without waiting for the operations of one to complete before starting the next."""
-    return Chain(tuple(generators)) if generators else EXHAUSTED
+    return Chain(generators[0], tuple(generators), 0) if generators else EXHAUSTED
 
 
 def fill(invocation: Invocation, context: Context) -> Invocation:
@@ -114,18 +114,18 @@ class Chain(msgspec.Struct, frozen=True):
 
     Only the current one receives events, since the others have not started."""
 
-    rest: tuple[Generator, ...]
+    current: Generator
+    parts: tuple[Generator, ...]
+    position: int
 
     def next(self, context: Context) -> Step:
-        rest = self.rest
-        while rest:
-            step = rest[0].next(context)
+        for position in range(self.position, len(self.parts)):
+            step = (self.current if position == self.position else self.parts[position]).next(context)
             if isinstance(step, tuple):
-                return step[0], Chain((step[1], *rest[1:]))
+                return step[0], Chain(step[1], self.parts, position)
             if step is not None:
                 return step
-            rest = rest[1:]
         return None
 
     def update(self, context: Context, event: Event) -> Generator:
-        return Chain((self.rest[0].update(context, event), *self.rest[1:]))
+        return Chain(self.current.update(context, event), self.parts, self.position)

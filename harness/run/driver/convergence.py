@@ -28,7 +28,7 @@ from raftstorm.harness.run.config.plugin_selection import default_read_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.progress_wait import ProgressWait
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix, read_limit_s
 from raftstorm.harness.world import World
 
 ROUND_PAUSE_S: Final = 0.25
@@ -125,7 +125,7 @@ class Convergence:
         await self._interpreter.replace_processes()
         due = {workload: [read for read in own if read.key in keys] for workload, own in reads.items()}
         generators = {workload: gen.lift(self._through_every_node(own)) for workload, own in due.items()}
-        await self._interpreter.run(self._mix.combine(ROUND_TIMEOUT_S, generators))
+        await self._interpreter.run(self._mix.combine(read_limit_s(ROUND_TIMEOUT_S, keys), generators))
 
     def _is_time_up(self, first_round_ns: int, this_round_ns: int) -> bool:
         """Returns whether to stop reading. The limit is extended while accepted work keeps becoming visible."""

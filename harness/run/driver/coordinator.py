@@ -58,7 +58,7 @@ from raftstorm.harness.run.driver.replica_comparison import (
 )
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.run.driver.tolerance_wait import is_loss_tolerated
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix, read_limit_s
 from raftstorm.harness.run.steering.controller import Controller
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world import World
@@ -515,7 +515,7 @@ class Coordinator:
     # 3. The final reads
 
     async def _run_final_reads(self, phase: str) -> None:
-        with self._phase(phase, FINAL_READS_S):
+        with self._phase(phase, read_limit_s(FINAL_READS_S, self.interpreter.keys)):
             if self._real is None:
                 await self._run_hook()
                 await self.interpreter.run(self._workload_mix.final(FINAL_READS_S, self.interpreter.keys))

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from itertools import count, product
+from itertools import count, islice, product
 from math import gcd
 from typing import Final
 
@@ -28,7 +28,7 @@ from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.progress_wait import wait_while
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.rereads import read_of
-from raftstorm.harness.run.driver.workload_mix import FIRST_PROBE_KEY, WorkloadMix, is_probe_key
+from raftstorm.harness.run.driver.workload_mix import FIRST_PROBE_KEY, KEYS_PER_LIMIT, WorkloadMix, is_probe_key
 from raftstorm.harness.world import World
 
 KEYS_PER_GENERATOR: Final = 1000
@@ -173,7 +173,8 @@ class Probes:
             self.send_new(route, lambda each: True)  # a release needs an acquire first, and a cas a write
 
     def _old_reads(self, workload: str) -> list[tuple[Invocation, Kind]]:
-        reads = (read_of(key, read) for key, read in self._reads[workload].items() if read.f not in BULK_READS)
+        newest = reversed([*islice(reversed(self._reads[workload].items()), KEYS_PER_LIMIT)])
+        reads = (read_of(key, read) for key, read in newest if read.f not in BULK_READS)
         return [(read, kind_of(workload, read.f, read.value, read.read)) for read in reads]
 
     def read_kinds(self) -> set[Kind]:

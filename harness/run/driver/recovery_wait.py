@@ -31,7 +31,7 @@ from raftstorm.harness.run.driver.probes import Probes, Route
 from raftstorm.harness.run.driver.progress_wait import MIN_POLL_INTERVAL_S
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
-from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.run.driver.workload_mix import KEYS_PER_LIMIT, WorkloadMix
 from raftstorm.harness.world import World
 
 T = TypeVar("T")
@@ -82,8 +82,8 @@ def _is_overdue(service: Service, silent: Mapping[Service, Silence], limit_s: fl
     return own.length_s >= limit_s
 
 
-def _sample(services: Sequence[Service]) -> Sequence[Service]:
-    return services[:: max(1, ceil(len(services) / SAMPLED_KEYS))]
+def _sample(services: Sequence[Service], size: int = SAMPLED_KEYS) -> Sequence[Service]:
+    return services[:: max(1, ceil(len(services) / size))]
 
 
 class RecoveryWait:
@@ -159,7 +159,7 @@ class RecoveryWait:
         now_ns = self._world.now()
         updates = [each for each in self._unproven(now_ns) if each.kind and not each.kind.read_only]
         remaining = await self._wait([each for each in updates if each.node in (None, node)], now_ns, timeout_s)
-        silent = self.silences.current()
+        silent = self.silences.current(remaining)
         return not any(each in silent and silent[each].until_ns > now_ns for each in remaining)
 
     async def writes_resume(self, seconds: float) -> bool:
@@ -199,7 +199,9 @@ class RecoveryWait:
             return not self.silences.has_served(service, reads_began_ns) and self.silences.is_required(service)
 
         silent = [each for each in self._silent() if each.kind is None and (each.key is None or is_unread(each))]
-        awaited = list(silent)
+        # Most of a long run's keys were retired after failing on some node during a fault, which is no cause for doubt.
+        recent = self.silences.current(())
+        awaited = [*_sample(silent, KEYS_PER_LIMIT), *(each for each in silent if each in recent or not each.node)]
         for node in self._nodes:
             awaited += _sample(
                 [each for each in self._probes.key_reads(node) if each.key not in checked and is_unread(each)]
@@ -266,7 +268,8 @@ class RecoveryWait:
         async def probe() -> bool:
             nonlocal progress_ns
             self._observe_polls()
-            silent = self.silences.current()
+            on_any_node = (each._replace(node=None) for each in remaining)
+            silent = self.silences.current([*remaining, *on_any_node, *self.unrecovered])
             if any(_keeps_timing_out(silent[each]) for each in remaining if each in silent):
                 await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
             call_timeout_s = self._interpreter.extended_timeout_s or self._call_timeout_s

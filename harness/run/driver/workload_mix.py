@@ -10,7 +10,7 @@ decides which of them is used.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
 from string import digits
 from typing import Final
@@ -34,6 +34,12 @@ EXTRA_CLIENT_OFFSET: Final = 1_000_000
 SINGLE_KEY_OPERATIONS: Final = 1000
 FIRST_PROBE_KEY: Final = 1_000_000
 """The keys of probes have numbers from this one on, far above those of the load."""
+KEYS_PER_LIMIT: Final = 300
+
+
+def read_limit_s(seconds: float, keys: Sized) -> float:
+    """Extends a time limit for reading all keys in proportion to their number, which grows with the run."""
+    return seconds * max(1, len(keys) / KEYS_PER_LIMIT)
 
 
 def is_probe_key(key: str | None) -> bool:
@@ -108,7 +114,7 @@ class WorkloadMix:
         """Returns the generator for the final reads of `keys`, which are ordered oldest first."""
         keys = sorted(keys, key=is_probe_key, reverse=True)  # the load's newest keys get the most reads
         generators = [workload.final_generator(self._options, self._per_workload, keys) for workload in self._workloads]
-        return self.combine(seconds, dict(enumerate(generators)))
+        return self.combine(read_limit_s(seconds, keys), dict(enumerate(generators)))
 
     def combine(self, seconds: float, generators: Mapping[int, Generator | None]) -> Generator:
         """Runs each generator on the processes of the workload with its index, for at most `seconds`."""

@@ -1,18 +1,25 @@
 // The timeline of a run in progress, built from its status events with the same tracks as a report.
 "use strict";
 function LiveTimeline(frame) {
-  const us = (at_s) => at_s * 1e6, MAX_GAP = us(3), MINUTE = us(60);
+  const us = (at_s) => at_s * 1e6, MAX_GAP = us(3), MINUTE = us(60), KEPT = 60 * MINUTE;
   const COLOURED = ["cuts-links", "stops-process", "pauses-process", "skews-clock"];  // same colours as in reports
-  const axis = TimeAxis(0, MINUTE, 1e6);
+  const axis = TimeAxis(0, MINUTE, 1e6), otherKinds = [];
   let latest = 0, seconds = new Map(), faults = new Map(), roles = [], nodes = new Map();
   const timeline = Timeline(frame, axis, [], {
-    label: "The run so far. Arrow keys move, plus and minus zoom, Home shows all.", spans: () => [...faults.values()],
+    label: "The last hour of the run. Arrow keys move, plus and minus zoom, Home shows all.", spans: () => [...faults.values()],
   });
 
   function tone({ kind, effects }) {
     if (COLOURED.includes(effects)) return `kind-${COLOURED.indexOf(effects)}`;
-    const others = new Set([...faults.values()].filter((fault) => !COLOURED.includes(fault.effects)).map((fault) => fault.kind));
-    return `kind-${4 + [...others].indexOf(kind) % 4}`;
+    if (!otherKinds.includes(kind)) otherKinds.push(kind);
+    return `kind-${4 + otherKinds.indexOf(kind) % 4}`;
+  }
+
+  // Every update redraws all that is kept.
+  function forget(before) {
+    for (const second of seconds.keys()) if (us(second) < before) seconds.delete(second);
+    for (const [id, fault] of faults) if (fault.to < before) faults.delete(id);
+    roles = roles.filter((span) => span[2] >= before);
   }
 
   // Extends a node's role up to this status, unless events were missed while the tab was hidden.
@@ -50,8 +57,9 @@ function LiveTimeline(frame) {
       }
       for (const fault of faults.values()) fault.tone = tone(fault);
       now.nodes.forEach((node, row) => remember(node, row, at));
+      forget(at - KEPT);
       timeline.replace(tracks(now.nodes.map((node) => node.name)));
-      axis.grow(at);
+      axis.grow(at, Math.max(0, at - KEPT));
     },
   };
 }

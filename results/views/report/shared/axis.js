@@ -17,8 +17,9 @@ function TimeAxis(begin, end, least = 50) {
     isAll: () => axis.from <= axis.begin && axis.to >= axis.end,
 
     // Extends the axis of a run in progress. A view of its end, or of the whole run, follows along.
-    grow(to) {
+    grow(to, begin = axis.begin) {
       const atEnd = axis.to >= axis.end, whole = axis.isAll(), more = Math.max(to - axis.end, 0);
+      axis.begin = begin;
       axis.end += more;
       if (whole) axis.all();
       else if (atEnd) axis.show(axis.from + more, axis.to + more);
