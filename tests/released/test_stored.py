@@ -230,6 +230,19 @@ def test_a_run_whose_probes_came_before_its_final_reads_stays_valid(
     assert (after["tested"], after["gaps"]) == (before["tested"], before["gaps"])
 
 
+@releases_with("runs/untolerated")
+def test_a_run_keeps_its_warning_of_lost_tolerance(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert command("check", "untolerated", "--results", "runs", "--json") == 0
+    assert "no write succeeded for 12 s while only n2 was away" in str(last_line(capsys)["gaps"])
+
+
+@pytest.mark.processes
+@releases_with("runs/.replays")
+def test_a_reproducer_counts_its_rate_and_its_earlier_replays(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert command("run", "runs/small/reproducer.toml", "--results", "runs") == 1
+    assert "It has occurred in 7 of 7 runs so far" in capsys.readouterr().out
+
+
 def client_events(run: Path) -> list[Any]:
     events = map(json.loads, (run / "history.jsonl").read_bytes().splitlines())
     return [event for event in events if event["process"] != "nemesis"]
