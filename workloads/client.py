@@ -10,7 +10,7 @@ read-your-writes and monotonic reads.
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from typing import Any, Final
 
@@ -42,6 +42,9 @@ Call = Callable[[Any, Invocation, int], Awaitable[Response]]
 
 RECENT_NS: Final = 500_000_000
 """A node that served a request this recently keeps its clients despite an error, such as a transaction conflict."""
+HOME_EVERY: Final = 5
+HOME_PAUSE_NS: Final = 200_000_000
+"""Of each operation, a follower gets one in HOME_EVERY of its own clients' requests, at least this far apart."""
 
 
 class _RequestKind(msgspec.Struct, frozen=True):
@@ -110,7 +113,6 @@ class SessionClient:
         self._reads = 0
         self._highest_index = 0
         self._search = search or LeaderSearch(nodes)
-        self._search.join(self, nodes[0])
 
     def extend_timeout(self, timeout_s: float) -> None:
         """Gives the sessions that are opened from now on at least this timeout."""
@@ -140,14 +142,16 @@ class SessionClient:
                 )
             response = await self._call(self._sessions[node.name], invocation, min_index or 0)
         except (Definite, Indefinite) as error:
+            self._search.tried(node, kind, invocation.f, self._world.now(), answered=isinstance(error, Refused))
             failure = self._handle_error(error, node, kind)
             return msgspec.structs.replace(failure, min_index=min_index, served_by=self._other_service(node))
-        self._search.served(node, kind, self._world.now())
+        self._search.tried(node, kind, invocation.f, self._world.now(), answered=True)
+        if response.matched:  # even a follower may see that a comparison fails
+            self._search.served(node, kind, self._world.now())
         self._highest_index = max(self._highest_index, response.log_index or 0)
         return self._ok(invocation, response, node, min_index)
 
     async def close(self) -> None:
-        self._search.leave(self, self._nodes[0])
         for session in self._sessions.values():
             session.close()
         self._sessions.clear()
@@ -156,7 +160,7 @@ class SessionClient:
         if invocation.node is not None:
             return next(node for node in self._nodes if node.name == invocation.node)
         if not self._spread_reads or invocation.f != "read":
-            return self._search.node_for(self, self._nodes[0], kind)
+            return self._search.node_for(self._nodes[0], kind, invocation.f, self._world.now(), self._timeout_s)
         self._reads += 1
         return self._nodes[(self._reads - 1) % len(self._nodes)]
 
@@ -226,7 +230,10 @@ class LeaderSearch:
     """Directs clients to the leader, in systems whose followers reject requests with `NotLeader`.
 
     The clients of a workload share one guess of the leader, which moves on when the guessed node stops serving. A kind
-    of request follows the guess once some node has rejected it. Until then, it goes to the client's `home` node."""
+    of request follows the guess once some node has rejected it. Until then, it goes to the client's `home` node.
+
+    Some requests still go home, and all do for as long as that node answers them. That keeps testing a deposed leader,
+    and finds a new one while the old still responds."""
 
     def __init__(self, nodes: Sequence[Node]) -> None:
         self._nodes = nodes
@@ -234,22 +241,24 @@ class LeaderSearch:
         self._leader_only: set[Hashable] = set()
         self._served_ns: dict[str, int] = {}
         """When each node that appears to be a leader last served a request of a leader-only kind."""
-        self._clients: dict[str, list[object]] = defaultdict(list)
-        """The open clients by their own node, oldest first."""
+        # These three are by node, kind of request and operation.
+        self._answers: dict[Hashable, bool] = {}
+        self._sent_away: Counter[Hashable] = Counter()
+        self._due_ns: dict[Hashable, float] = {}
 
-    def join(self, client: object, home: Node) -> None:
-        self._clients[home.name].append(client)
-
-    def leave(self, client: object, home: Node) -> None:
-        self._clients[home.name] = [other for other in self._clients[home.name] if other is not client]
-
-    def node_for(self, client: object, home: Node, kind: Hashable) -> Node:
-        if kind not in self._leader_only:
+    def node_for(self, home: Node, kind: Hashable, f: str, now_ns: int, timeout_s: float) -> Node:
+        route = home.name, kind, f
+        if kind not in self._leader_only or self._answers.get(route):
             return home
-        clients = self._clients[home.name]
-        # One client stays at home. It keeps testing a deposed leader, and finds a new one while the old still responds.
-        is_oldest_of_several = len(clients) > 1 and clients[0] is client
-        return home if is_oldest_of_several else self._guess
+        self._sent_away[route] += 1
+        if self._sent_away[route] < HOME_EVERY or now_ns < self._due_ns.get(route, 0):
+            return self._guess
+        self._due_ns[route] = now_ns + timeout_s * 1e9  # a node that hangs must not hold all its clients
+        return home
+
+    def tried(self, node: Node, kind: Hashable, f: str, now_ns: int, *, answered: bool) -> None:
+        route = node.name, kind, f
+        self._answers[route], self._sent_away[route], self._due_ns[route] = answered, 0, now_ns + HOME_PAUSE_NS
 
     def served(self, node: Node, kind: Hashable, now_ns: int) -> None:
         if kind in self._leader_only:

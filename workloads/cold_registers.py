@@ -52,11 +52,12 @@ class ColdRegisters(msgspec.Struct, frozen=True):
     used: int = 0
     """How many keys have ever been written. They are numbered from 0."""
     writes: int = 0
+    nodes: int = 0
 
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
-        writers = context.narrow(writer_threads(context.all))
+        writers = context.narrow(writer_threads(context.all, self.nodes))
         if not writers.free or (self.used > 0 and context.rng.fraction() >= UPDATE_SHARE):
             key = key_name(self.prefix, context.rng.below(max(self.used, 1)))
             return fill(Invocation(f="read", key=key, read=self.mode), context), self

@@ -32,7 +32,7 @@ from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.run.checking.history_source import load_model
 from raftstorm.workloads.guarantees import is_strong
-from raftstorm.workloads.objects import KeyedWorkload
+from raftstorm.workloads.objects import KeyedWorkload, halves
 
 F = TypeVar("F", bound=Callable[..., Any])
 
@@ -164,7 +164,7 @@ class _Declared:
         updates, reads = self._names(read_only=False), self._names(read_only=True)
         if processes == 1 or not updates or not reads:
             return self._choose(list(self.operations), options)
-        return gen.reserve((processes // 2, self._choose(updates, options)), self._choose(reads, options))
+        return halves(self._choose(updates, options), self._choose(reads, options), options, processes)
 
     def _names(self, *, read_only: bool) -> list[str]:
         return [name for name, each in self.operations.items() if each.read_only == read_only]

@@ -48,6 +48,7 @@ class FollowerReadsWorkload:
             count_failures=not options.keys_outlive_outages,
             processes=processes,
             first_key=options.first_key,
+            nodes=len(options.nodes),
         )
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:

@@ -110,7 +110,14 @@ def half_read(updates: Source, options: WorkloadOptions, processes: int) -> Sour
     serving stale data.
     """
     reads = gen.repeat(Invocation(f="read", read=mode_of(options)))
-    return gen.reserve((processes // 2, updates), reads) if processes > 1 else gen.mix([updates, reads])
+    return halves(updates, reads, options, processes)
+
+
+def halves(first: Source, second: Source, options: WorkloadOptions, processes: int) -> Source:
+    """Gives each source half of the processes, or mixes them if a half would not have a process on every node."""
+    if processes // 2 < max(1, len(options.nodes)):
+        return gen.mix([first, second])
+    return gen.reserve((processes // 2, first), second)
 
 
 def final_mode(options: WorkloadOptions) -> str:

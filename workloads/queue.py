@@ -17,7 +17,7 @@ from raftstorm.harness.plugins.generator import Context, Source
 from raftstorm.harness.plugins.session import Queues
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
+from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, halves
 
 DRAINS: Final = 5
 """The maximum number of drain attempts per queue."""
@@ -42,7 +42,7 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
     put, take = gen.numbered(enqueues), gen.repeat(Invocation(f="dequeue"))
     if "abandon" in options.broker_operations:
         take = gen.numbered(deliveries)
-    return gen.reserve((processes // 2, put), take) if processes > 1 else gen.mix([put, take])
+    return halves(put, take, options, processes)
 
 
 def drain_all(options: WorkloadOptions, keys: Sequence[str]) -> Source:

@@ -62,6 +62,7 @@ class RegisterWorkload:
             count_failures=not options.keys_outlive_outages,
             processes=processes,
             first_key=options.first_key,
+            nodes=len(options.nodes),
         )
         # Under weaker guarantees, the checkers could not tell a deleted register from one that is not yet written.
         deletes = options.deletes and is_strong(mode_of(options))
@@ -70,7 +71,9 @@ class RegisterWorkload:
             return gen.mix([busy, delete]) if deletes else busy
         if not deletes and not options.max_value_bytes:
             return busy
-        cold = cold_registers.ColdRegisters(self._cold_prefix, mode_of(options), deletes, options.max_value_bytes)
+        cold = cold_registers.ColdRegisters(
+            self._cold_prefix, mode_of(options), deletes, options.max_value_bytes, nodes=len(options.nodes)
+        )
         return gen.mix([busy, cold], weights=[1 - COLD_SHARE, COLD_SHARE])
 
     def final_generator(self, options: WorkloadOptions, processes: int, keys: Sequence[str]) -> Generator | None:

@@ -44,11 +44,12 @@ class RegisterGenerator(msgspec.Struct, frozen=True):
     shares: Shares
     next_value: int = 1
     recent: tuple[int, ...] = ()
+    nodes: int = 0
 
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
-        roll, writers = context.rng.fraction(), context.narrow(writer_threads(context.all))
+        roll, writers = context.rng.fraction(), context.narrow(writer_threads(context.all, self.nodes))
         if roll < self.shares.write and writers.free:
             return self._put(writers, "write", self.next_value)
         if roll < self.shares.write + self.shares.cas and self.recent and writers.free:
@@ -61,10 +62,10 @@ class RegisterGenerator(msgspec.Struct, frozen=True):
             return self
         others = [known for known in self.recent if known != value]
         recent = (*others, value)[-RECENT_VALUES:]
-        return RegisterGenerator(self.key, self.mode, self.shares, self.next_value, recent)
+        return RegisterGenerator(self.key, self.mode, self.shares, self.next_value, recent, self.nodes)
 
     def _put(self, context: Context, f: str, value: Any) -> Step:
-        after = RegisterGenerator(self.key, self.mode, self.shares, self.next_value + 1, self.recent)
+        after = RegisterGenerator(self.key, self.mode, self.shares, self.next_value + 1, self.recent, self.nodes)
         return fill(Invocation(f=f, key=self.key, value=value), context), after
 
     def _expected(self, context: Context) -> int:
@@ -78,14 +79,14 @@ class RegisterGenerator(msgspec.Struct, frozen=True):
 
 
 @lru_cache(maxsize=64)
-def writer_threads(threads: int) -> int:
-    """Selects the first half of a thread mask as writers.
+def writer_threads(threads: int, nodes: int = 0) -> int:
+    """Selects the first half of a thread mask as writers, but at least one for each of the `nodes`.
 
     A write to an isolated leader blocks its process. Dedicated readers are needed to catch that leader serving stale
     data.
     """
     numbers = list(bits(threads))
-    return sum(1 << number for number in numbers[: (len(numbers) + 1) // 2])
+    return sum(1 << number for number in numbers[: max(nodes, (len(numbers) + 1) // 2)])
 
 
 def _observed_value(event: Event) -> int | None:
@@ -108,12 +109,13 @@ def registers(
     processes: int,
     count_failures: bool = True,
     first_key: int = 0,
+    nodes: int = 0,
 ) -> Generator:
     """Generates operations on `keys` registers at a time, named prefix0, prefix1 and so on."""
     per_key = max(PROCESSES_PER_KEY, math.ceil(processes / keys))
     return gen.independent(
         partial(key_name, prefix, first=first_key),
-        lambda key: RegisterGenerator(key, mode, shares),
+        lambda key: RegisterGenerator(key, mode, shares, nodes=nodes),
         processes_per_key=per_key,
         ops_per_key=ops_per_key,
         keys_at_once=keys,

@@ -84,7 +84,10 @@ def operations(options: WorkloadOptions, processes: int) -> Source:
         others = gen.mix([others, Consumer(mode, commits="commit_offset" in options.broker_operations)])
     if processes == 1:
         return gen.mix([others, reads])
-    return gen.reserve((max(processes // PROCESSES_PER_READER, 1), reads), others)
+    readers = max(processes // PROCESSES_PER_READER, 1)
+    if readers < len(options.nodes):  # some node would have none
+        return gen.mix([others, reads], weights=[PROCESSES_PER_READER - 1, 1])
+    return gen.reserve((readers, reads), others)
 
 
 def final_operations(options: WorkloadOptions, keys: Sequence[str]) -> Source:

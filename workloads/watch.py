@@ -26,7 +26,7 @@ from raftstorm.harness.plugins.generator import PENDING, Context, Generator, Sou
 from raftstorm.harness.plugins.session import Watches
 from raftstorm.harness.plugins.system import Response
 from raftstorm.harness.plugins.workload import WorkloadOptions
-from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload
+from raftstorm.workloads.objects import MIN_SUCCESSES, KeyedWorkload, halves
 
 KEYS_PER_GROUP: Final = 4
 """The number of keys in a group."""
@@ -73,7 +73,7 @@ def changes(number: int, context: Context) -> Invocation:
 
 def operations(options: WorkloadOptions, processes: int) -> Source:
     writing, watching = gen.numbered(changes if options.watches_changes else writes), WatchGenerator()
-    return gen.reserve((processes // 2, writing), watching) if processes > 1 else gen.mix([writing, watching])
+    return halves(writing, watching, options, processes)
 
 
 async def call(session: Any, invocation: Invocation, min_index: int) -> Response:

@@ -4,7 +4,7 @@
 
 1. Were the planned steps done?
 2. Did the final reads cover every write?
-3. Did clients reach every node, and did everything work again at the end (recovery_gaps.py)?
+3. Did clients keep reaching every node, and did everything work again at the end (recovery_gaps.py)?
 4. Did the faults cause a failover?
 5. Did writes succeed for most of the run?
 
@@ -18,7 +18,7 @@ from __future__ import annotations
 import math
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from itertools import pairwise
+from itertools import groupby, pairwise
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
@@ -48,6 +48,8 @@ LONG_OUTAGE_SHARE: Final = 1 / 4
 FATAL_OUTAGE_S: Final = 10.0
 FATAL_OUTAGE_SHARE: Final = 2 / 3
 """An unintended outage that reaches both of these makes the verdict unknown."""
+NEGLECTED_S: Final = 6
+"""A node is reported if it got no updates, or no reads, in this many successive seconds in which others did."""
 FINAL_READS: Final = "final reads"
 NO_RESPONSE: Final = "no response"
 
@@ -61,6 +63,7 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         yield from _read_back(recording.history, run)
         failing = silences.current().keys() & silences.unproven(run.final_reads_ns or 0)
         yield from _nodes_reached(recording, run, [node for node in run.client_nodes if Service(node) in failing])
+        yield from _neglected_nodes(recording.history, run)
         yield from assess_recovery(recording, run, silences)
         if len(run.client_nodes) != 1:
             seconds = convergence_time_s(recording.history)
@@ -189,6 +192,33 @@ def _nodes_reached(recording: Recording, run: RunOutline, silent: Collection[str
         yield f"Clients reached {every_node}; {', '.join(rejecting)} served no request ({', '.join(errors)})."
     elif serving:
         yield f"Clients reached {every_node}."
+
+
+def _neglected_nodes(history: History, run: RunOutline) -> Iterator[Gap]:
+    """Reports the longest time in which the load sent each node no update, or no read."""
+    reached: dict[str, dict[int, set[str]]] = {"update": defaultdict(set), "read": defaultdict(set)}
+    hanging: set[tuple[str, int]] = set()  # a node that holds its clients can get no other request
+    for op in history.operations:
+        node = (op.completion or op.invoke).node
+        if node is not None and run.main[0] <= op.invoke.time <= run.main[1]:
+            second = op.invoke.time // NS
+            reached["update" if is_write(op) else "read"][second].add(node)
+            if op.done_ns - op.invoke.time >= NS:
+                hanging.update((node, each) for each in range(second, min(op.done_ns, run.main[1]) // NS + 1))
+    found = [
+        f"{node} got no {access} from {seconds[0]} s to {seconds[-1] + 1} s"
+        for node in dict.fromkeys(run.client_nodes)
+        for access, by_second in reached.items()
+        if len(seconds := _longest_absence(node, by_second, hanging)) >= NEGLECTED_S
+    ]
+    if found:
+        text = f"{list_names(found)}, so a wrong response would not have shown. Raise --rate or --concurrency."
+        yield Gap("neglected-nodes", text, count=len(found))
+
+
+def _longest_absence(node: str, by_second: Mapping[int, set[str]], hanging: set[tuple[str, int]]) -> list[int]:
+    periods = groupby(by_second, key=lambda second: node in by_second[second] or (node, second) in hanging)
+    return max((list(seconds) for is_reached, seconds in periods if not is_reached), key=len, default=[])
 
 
 def _has_answered(requests: Sequence[Operation], *, is_running: bool) -> bool:

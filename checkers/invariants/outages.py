@@ -5,7 +5,7 @@ which some client is waiting and none is served. It ends with the next served op
 up, if the system serves again as soon as another one tries.
 
 A follower that rejects a request as "not the leader" works as designed, provided that there is a leader. Only the
-rejections during an outage count.
+rejections during an outage count. So do its other errors, because it gets such requests only in order to be tested.
 """
 
 from __future__ import annotations
@@ -51,12 +51,14 @@ def without_follower_rejections(operations: Sequence[Operation]) -> Sequence[Ope
     kinds = defaultdict(list)  # replicas may serve reads while no node accepts writes
     for op in operations:
         kinds[is_write(op), op.invoke.read].append(op)
-    harmless = {op.invoked for own in kinds.values() for op in _follower_rejections(own)}
+    harmless = {
+        op.invoked for own in kinds.values() if any(map(is_redirected, own)) for op in _follower_rejections(own)
+    }
     return [op for op in operations if op.invoked not in harmless]
 
 
 def _follower_rejections(operations: Sequence[Operation]) -> Iterator[Operation]:
-    """Yields the rejections between two served operations, unless a node that served either failed in between."""
+    """Yields the other nodes' failures between two served operations, unless a node that served either failed too."""
     served = sorted(filter(is_served, operations), key=attrgetter("done_ns"))
     times = [op.done_ns for op in served]
     between = defaultdict(list)
@@ -69,7 +71,7 @@ def _follower_rejections(operations: Sequence[Operation]) -> Iterator[Operation]
         brief = len(around) == 2 and around[1].done_ns - around[0].done_ns < BRIEF_NS
         rejected = list(filter(is_redirected, failed))
         if not any(op.node in leaders for op in (rejected if brief else failed)):
-            yield from rejected
+            yield from (op for op in failed if op.node not in leaders)
 
 
 def width_s(end_ns: int) -> int:

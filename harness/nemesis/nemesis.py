@@ -9,7 +9,7 @@ A fault on links is *idle* if it took effect but has met no traffic, like a cut 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import cached_property
 from random import Random
@@ -46,6 +46,7 @@ HEAL_DEADLINE_S: Final = 30.0
 HEAL_RETRY_INTERVAL_S: Final = 0.5
 EXTRA_FAULT_SUFFIXES: Final = "abcd"
 """The ids of the extra faults that may follow the idle fault f3 are f3a to f3d."""
+LAST_ATTEMPT_S: Final = 10.0
 
 STABLE_LEADER_NS: Final = 1_500_000_000
 """Long enough for waiting clients to get responses and for restarted nodes to catch up."""
@@ -200,6 +201,27 @@ class Nemesis:
             self._lifecycles[fault].request_end()  # it still lasts LATE_FAULT_DURATION_S
             await self._tasks[fault]
 
+    def has_tested(self, kind: str) -> bool:
+        was_only_idle = f"extra-{kind}" in self._tasks and kind not in self._context.met_traffic
+        return kind in self._context.effective and not was_only_idle
+
+    async def try_kind(self, kind: str) -> None:
+        """Injects a brief fault of a kind that is still untested. It looks for a target for LAST_ATTEMPT_S."""
+        if self.has_tested(kind):
+            return
+        fault = f"f{len(self._lifecycles) + 1}"
+        self._begin(Begin(fault, kind))
+        self._lifecycles[fault].request_end()
+        with suppress(TimeoutError):
+            async with self._world.timeout(LAST_ATTEMPT_S):
+                await self._tasks[fault]
+        await self.end_all()
+
+    async def end_all(self) -> None:
+        self.give_up()
+        for task in tuple(self._tasks.values()):
+            await task
+
     def _lifecycle(self, fault: str) -> FaultLifecycle:
         if fault not in self._lifecycles:
             raise BadInput(f"There is no fault {fault!r} to end: only an active fault can be ended.")
@@ -244,9 +266,7 @@ class Nemesis:
     async def _heal(self) -> list[str]:
         """Makes one attempt to heal all faults, and returns the remaining problems."""
         for _ in range(2):  # the second pass retries the faults that failed to heal
-            self.give_up()
-            for task in tuple(self._tasks.values()):
-                await task
+            await self.end_all()
         stuck = [
             f"{lifecycle.label}: {lifecycle.heal_error}"
             for lifecycle in self._lifecycles.values()

@@ -64,14 +64,21 @@ class Run:
         during = [op for op in self.history.operations if begin_s < op.invoke.time / 1e9 < end_s and f in (None, op.f)]
         return Counter(node for node, _ in {(op.completion.node, op.process % PROCESSES) for op in during})
 
+    def share(self, node, begin_s, end_s):
+        nodes = [op.node for op in self.history.operations if begin_s < op.invoke.time / 1e9 < end_s]
+        return nodes.count(node) / len(nodes)
+
 
 def unless(is_leader):
     return None if is_leader else NotLeader("secondary")
 
 
-def test_one_client_stays_with_each_follower_and_no_request_is_repeated():
+def test_followers_keep_getting_each_operation_and_no_request_is_repeated():
     run = Run(lambda node, seconds, f: unless(node == "n3"))
-    assert run.clients_by_node(1, 9) == {"n1": 1, "n2": 1, "n3": 10}
+    assert run.share("n3", 1, 9) > 0.8
+    assert all(
+        len(run.clients_by_node(begin_s, begin_s + 2, f)) == 3 for begin_s in range(7) for f in ("read", "write")
+    )
     assert len(run.requests) == len(run.history.operations)
     failed = [op for op in run.history.operations if op.outcome is not EventType.OK]
     assert {(op.outcome, op.completion.error) for op in failed} == {(EventType.FAIL, "not-leader: secondary")}
@@ -79,12 +86,13 @@ def test_one_client_stays_with_each_follower_and_no_request_is_repeated():
 
 
 def test_a_single_client_finds_the_leader():
-    assert Run(lambda node, seconds, f: unless(node == "n3"), processes=1).clients_by_node(1, 9) == {"n3": 1}
+    assert Run(lambda node, seconds, f: unless(node == "n3"), processes=1).share("n3", 1, 9) > 0.8
 
 
-def test_a_deposed_leader_that_still_serves_keeps_one_client():
+def test_a_deposed_leader_that_still_serves_keeps_its_own_clients():
     run = Run(lambda node, seconds, f: unless(node == "n1" or (node == "n3" and seconds > 3)))
-    assert run.clients_by_node(5, 9) == {"n1": 1, "n2": 1, "n3": 10}
+    assert run.clients_by_node(5, 9)["n1"] == 4
+    assert 0.25 < run.share("n1", 5, 9) < run.share("n3", 5, 9)
 
 
 def test_replicas_keep_the_reads_that_they_serve():
@@ -130,5 +138,10 @@ def test_conflicts_neither_drive_clients_away_nor_make_rejections_count():
 
     run = Run(behaviour)
     conflicts = sum(op.completion.error == "conflict" for op in run.history.operations)
-    assert run.clients_by_node(1, 9) == {"n1": 10, "n2": 1, "n3": 1}
+    assert run.share("n1", 1, 9) > 0.8
     assert 0 <= run.availability["operations"] - run.availability["served"] - conflicts < 5
+
+
+def test_requests_to_a_dead_follower_do_not_lower_the_availability():
+    run = Run(lambda node, seconds, f: Definite("down") if node == "n2" else unless(node == "n1"), processes=3)
+    assert (run.share("n2", 1, 9) > 0, run.availability["share"]) == (True, 1)

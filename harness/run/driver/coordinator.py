@@ -180,6 +180,8 @@ class Coordinator:
         """The details of the user's faults by id. Unlike the history, they show whether a node or a role was named."""
         self.stopped_after_s: float | None = None
         """The length of the main phase, if the user ended it with `stop`."""
+        self.extended_to_s: float | None = None
+        """Its length, if it went on for the kinds of fault that were missing."""
         self.recovery_terms = recovery_terms(plan, LEADER_AFTER_HEAL_S)
 
         # The parts that do the work.
@@ -197,7 +199,7 @@ class Coordinator:
             )
             if (disks := self._capabilities.disks) is not None and hasattr(disks, "accepts_writes"):
                 disks.accepts_writes = self._real.recovery.accepts_writes
-        recorder.subscribe(self._forward_load_change)
+        recorder.subscribe(self._forward_to_load)
         self.steering = None if manual_faults is None else self._create_steering(manual_faults)
 
     def _create_workload_mix(self) -> WorkloadMix:
@@ -228,6 +230,7 @@ class Coordinator:
             call_timeout_s=self._experiment.call_timeout,
             log=_log,
             backs_off_first=self._plan.backend.simulated,
+            successor_step=self._workload_mix.successor_step,
         )
 
     def _create_steering(self, manual_faults: Mapping[str, FaultKind]) -> Controller:
@@ -249,9 +252,11 @@ class Coordinator:
     def busy_nodes(self) -> frozenset[str]:
         return self._nemesis.busy_nodes()
 
-    def _forward_load_change(self, event: Event) -> None:
+    def _forward_to_load(self, event: Event) -> None:
         if event.process == NEMESIS and event.f == LOAD:
             self.interpreter.observe(event)
+        elif event.fault is not None:
+            self._workload_mix.observe_fault(event)
 
     def _end_steered_run(self) -> None:
         if self.stopped_after_s is None:
@@ -363,6 +368,8 @@ class Coordinator:
             await self.interpreter.run(None if self._real and self._is_stopped() else self._operations())
             if self._real is not None and self._player is not None and self._player.is_holding:
                 await self._real.recovery.without_load(partial(self._player.finish, self._is_stopped))
+            if self._real is not None and self._may_add_faults() and await self._real.try_missing_faults(self._nemesis):
+                self.extended_to_s = round(self._main_elapsed_ns() / 1e9, 3)
         finally:
             self._is_main_over = True
             for task in schedules:
@@ -374,6 +381,10 @@ class Coordinator:
 
     def _operations(self) -> Generator:
         return self._workload_mix.main(self._world.now())
+
+    def _may_add_faults(self) -> bool:
+        is_switched_on = self.steering is None or self.steering.drawn
+        return self._plan.script is None and is_switched_on and not (self._experiment.steered or self._is_stopped())
 
     def _has_bursts(self) -> bool:
         """Returns True if bursts of load must be generated.

@@ -8,8 +8,8 @@ rules make the history trustworthy:
 - A completion is recorded when the client's call returns, and thus after the response has arrived.
 
 After an indeterminate outcome or a client exception, process p is retired and its client closed; process p +
-concurrency takes over with a new client. Other clients stay open from one `run` to the next, so a session continues
-into the final reads.
+`successor_step`, a multiple of the concurrency, takes over with a new client. Other clients stay open from one `run` to
+the next, so a session continues into the final reads.
 """
 
 from __future__ import annotations
@@ -22,6 +22,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.plugins.client import NULL, Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source, lift
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import Future, World
 
@@ -54,11 +55,13 @@ class Interpreter:
         nemesis: Client | None = None,
         log: Log = silent,
         backs_off_first: bool = False,
+        successor_step: int | None = None,
     ) -> None:
         assert concurrency >= 1
         self._world = world
         self._recorder = recorder
         self.concurrency: Final = concurrency
+        self.successor_step: Final = successor_step
         self.backs_off_first: Final = backs_off_first
         """Records a failure only after its back-off, which the latency then includes. Stored simulations do that."""
         self._call_timeout_ns = round(call_timeout_s * NS)
@@ -119,6 +122,11 @@ class Interpreter:
             self._running, self._stopping = False, False
             for task in tasks:
                 task.cancel()
+
+    async def resume(self, seconds: float) -> None:
+        """Continues the last run for this long, if a time limit has ended it."""
+        if isinstance(self._generator, TimeLimit):
+            await self.run(TimeLimit(0, self._generator.generator, self._world.now() + round(seconds * NS)))
 
     def stop(self) -> None:
         """Stops issuing operations and lets those in flight finish.
@@ -350,10 +358,10 @@ class _Thread:
         )
         await self._complete(self._invocation, completion, retire=True)
 
-    async def retire(self) -> None:
+    async def retire(self, step: int | None = None) -> None:
         self._timeout_s = self._interpreter.extended_timeout_s
         if isinstance(self.process, int):
-            self.process += self._interpreter.concurrency
+            self.process += step or self._interpreter.concurrency
             await self.close_client()
 
     async def close_client(self) -> None:
@@ -393,7 +401,7 @@ class _Thread:
         self._interpreter.completed(invocation, completion)
         self._invocation = None
         if retire:  # before the back-off, which the end of a phase may cancel
-            await self.retire()
+            await self.retire(self._interpreter.successor_step)
         if completion.back_off_s and not self._interpreter.backs_off_first:
             await self._world.sleep(completion.back_off_s)
         self._interpreter.freed(self.number)

@@ -8,6 +8,7 @@ from math import inf
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.system import PreparesFinalReads, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
@@ -22,6 +23,8 @@ from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
 
 BEFORE_HOOK_S: Final = 5.0
+MISSING_KIND_S: Final = 30.0
+"""The main phase is extended by at most this much for each kind of fault that has not taken effect."""
 
 Hook = Callable[[], Coroutine[Any, Any, None]]
 
@@ -50,6 +53,29 @@ class RealSteps:
     async def between_faults(self) -> bool:
         """Waits until the nodes serve and work advances. Returns False if either takes too long."""
         return await self.recovery.between_faults() and await self.progress.between_faults()
+
+    async def try_missing_faults(self, nemesis: Nemesis) -> bool:
+        """Continues the load, and tries each kind of fault alone that the others may have kept from taking effect.
+
+        Returns False if there is none."""
+        missing = [kind for kind in self._plan.kinds if not nemesis.has_tested(kind)]
+        if len(missing) in (0, len(self._plan.kinds)):
+            return False
+
+        async def try_each() -> None:
+            for kind in missing:
+                await nemesis.end_all()
+                if not await self.between_faults():  # another fault might cure that
+                    break
+                await nemesis.try_kind(kind)
+            self._interpreter.stop()
+
+        task = self._world.spawn(try_each(), name="missing faults")
+        try:
+            await self._interpreter.resume(MISSING_KIND_S * len(missing))
+        finally:
+            task.cancel()
+        return True
 
     async def final_reads(self, system: System, run_hook: Hook, seconds: float, *, waits: bool) -> None:
         """Reads everything, and only then probes the updates, because a write may repair a replica that is behind.

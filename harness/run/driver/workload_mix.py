@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
+from math import lcm
 from string import digits
 from typing import Final
 
@@ -25,6 +26,7 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions, owner
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.harness.run.driver.every_node import DueRequests, EveryNode
 from raftstorm.harness.run.driver.rereads import Rereads, Traffic
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world import World
@@ -63,6 +65,16 @@ class WorkloadMix:
         self._scripted = () if script is None else script.operations
         self._per_workload = experiment.processes
         self.concurrency = self._per_workload * len(workloads)
+        has_process_on_each_node = not self._scripted and 0 < len(options.nodes) <= self._per_workload
+        self.successor_step = lcm(self.concurrency, len(options.nodes)) if has_process_on_each_node else None
+        """Keeps the successor of a failed process on its node, which a fault would otherwise leave without clients."""
+        self._due_requests = {workload.name: DueRequests(options.nodes) for workload in workloads}
+
+    def observe_fault(self, event: Event) -> None:
+        match event.type, event.value:
+            case EventType.OK, {"action": "end", "targets": [*targets]}:
+                for requests in self._due_requests.values():
+                    requests.on_return(targets)
 
     def client_factory(self, system: System, nodes: Sequence[Node]) -> ClientFactory:
         factories = [workload.client(system, nodes, self._options) for workload in self._workloads]
@@ -90,6 +102,8 @@ class WorkloadMix:
     def _main_operations(self, workload: Workload) -> Generator:
         processes = self._per_workload - self._experiment.rereaders
         generator = workload.generator(self._options, processes)
+        if len(self._options.nodes) > 1:
+            generator = EveryNode(gen.lift(generator), self._due_requests[workload.name])
         if not self._experiment.rereaders:
             return generator
         return Rereads(gen.lift(generator), processes, self._options.call_timeout_s, Traffic())

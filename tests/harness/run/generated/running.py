@@ -26,7 +26,7 @@ from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.schedules import Bounds, read_script
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.store import RunFolder
-from tests.harness.run.generated.system import System
+from tests.harness.run.generated.system import Network, System
 from tests.workloads.memory_system import PORT, NoControl
 
 
@@ -39,7 +39,7 @@ class Outcome:
 
 
 def run_case(case, system_class=System, *, explain=False, **options):
-    """With `explain`, the verdict has its causes."""
+    """With `explain`, the verdict has its causes. A case without faults gets random ones, as `nemesis` says."""
     explainer = stored_run._explain if explain else lambda stored, results, verdict: verdict
     world = VirtualWorld(case.seed)
     system = system_class(case, world)
@@ -55,25 +55,31 @@ def run_case(case, system_class=System, *, explain=False, **options):
         return Outcome(system, run, folder.history(), verdict)
 
 
+def _table(fault, case):
+    sides = [[fault.node], [node for node in case.roles if node != fault.node]]
+    targets = f"groups = {sides}" if fault.kind == "partition" else f"nodes = {sides[0]}"
+    return f'[[fault]]\nat = {fault.at_s}\nfor = {fault.for_s}\nkind = "{fault.kind}"\n{targets}\n'
+
+
 def _plan(case, system, schedule, options):
     condition = "begin_when = {all_nodes = true, writes = 2, timeout = 5}\n" if case.waits else ""
     if case.has_episodes:
         condition += 'episode = "failover"\nend_when = {writes = 2, new_leader = true, timeout = 2}\n'
-    table = '[[fault]]\nat = {0.at_s}\nfor = {0.for_s}\nkind = "{0.kind}"\nnodes = ["{0.node}"]\n'
     pause = f"[[load]]\nat = {case.faults[0].at_s + 0.9}\nper_second = 0\n" if case.pauses_load else ""
-    schedule.write_text("".join(table.format(fault) + condition for fault in case.faults) + pause)
-    script = read_script(str(schedule), Bounds(tuple(case.roles), 1000))
+    schedule.write_text("".join(_table(fault, case) + condition for fault in case.faults) + pause)
+    script = read_script(str(schedule), Bounds(tuple(case.roles), 1000)) if case.faults else None
     defaults = {
         "seed": case.seed,
         "cluster": "local",
         "workload": case.workloads,
-        "nemesis": script.kinds,
-        "schedule": schedule.name,
-        "time_limit": 150 if case.waits else case.faults[-1].at_s + 3,
+        "nemesis": script and script.kinds,
+        "schedule": script and schedule.name,
+        "time_limit": 150 if case.waits else max((each.at_s for each in case.faults), default=5) + 3,
         "rate": 20 * len(case.workloads),
         "call_timeout": 0.4 if case.reconnect_s else 3,
         "keys": 2,
         "ops_per_key": 600 if case.replicates_later else 60,  # a lone copy is then still read after later faults
+        "nodes": len(case.servers),
         "concurrency": str(case.concurrency),
         "read_mode": "eventual" if "eventual" in system.read_modes else None,
         "final_restart": case.final_restart,
@@ -84,7 +90,7 @@ def _plan(case, system, schedule, options):
         system=system,
         topology=Topology(TopologyNode(node, role, role == "server") for node, role in case.roles.items()),
         workloads=[plugins.load("workload", name) for name in case.workloads],
-        kinds=load_kinds(script.kinds),
+        kinds=load_kinds(script.kinds if script else options["nemesis"]),
         limitations={},
         faulty_disks=False,
         script=script,
@@ -110,7 +116,7 @@ async def _record(case, plan, world, folder):
     await wait_leader(world, monitor, 1)
     recorder = MemoryRecorder(world.now)
     recorder.subscribe(monitor.leadership.observe)
-    capabilities = Capabilities(processes=system, disks=getattr(system, "disks", None))
+    capabilities = Capabilities(processes=system, network=Network(system), disks=getattr(system, "disks", None))
     coordinator = Coordinator(plan, Environment(world, system, nodes, capabilities), monitor, recorder, phase)
     if case.interrupted_s is not None:
         world.call_at(world.now() + round(case.interrupted_s * 1e9), coordinator.stop)

@@ -137,6 +137,23 @@ class Session:
         return Response()
 
 
+class Network:
+    """Isolates one node at a time. Requests to it hang, as they do on a node without a quorum."""
+
+    def __init__(self, system):
+        self.system, self.isolated = system, {}
+
+    async def cut(self, fault, links):
+        self.isolated[fault] = [Counter(link.source for link in links).most_common(1)[0][0]]
+        return await self.system.pause(self.isolated[fault])
+
+    async def heal(self, fault):
+        return await self.system.resume(self.isolated[fault])
+
+    async def verify_healed(self):
+        return Evidence(effective=True)
+
+
 class System:
     """It is also the backend's capability to kill and pause its nodes."""
 

@@ -10,11 +10,13 @@ import pytest
 
 from raftstorm.harness import plugins
 from raftstorm.harness.execution.diagnosis.operations import SCRIPTS, _run_script
+from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.session import Sets
 from raftstorm.harness.plugins.system import Definite, Refused
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.views.summary import summary
+from raftstorm.workloads import objects
 from tests.harness.run.generated import dimensions
 from tests.harness.run.generated.cases import WORK_LIMIT_S, Case, Fault, Misbehaviour, draw
 from tests.harness.run.generated.oracle import mistake
@@ -287,10 +289,12 @@ def test_doctor_waits_for_an_eventual_effect(delay_s, is_ok):
 
 
 @pytest.mark.heavy
-def test_a_load_whose_writers_ask_only_standbys_proves_no_outage():
+def test_a_load_whose_writers_ask_only_standbys_proves_no_outage(monkeypatch):
+    monkeypatch.setattr(objects, "halves", lambda updates, reads, *_: gen.reserve((1, updates), reads))
     case = replace(HEALTHY, shape="primary", standby_error="read-only", workloads=("set",), concurrency=3)
     verdict = run_case(case, time_limit=40).verdict
     assert "No write succeeded for 3" in gaps(verdict)["outage"]
+    assert "n2 got no update from 0 s to 41 s" in gaps(verdict)["neglected-nodes"]
     assert verdict["verdict"] == "valid"
 
 
