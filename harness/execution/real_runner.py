@@ -308,7 +308,10 @@ class Runner:
         cluster = self._cluster = await stack.enter_async_context(deploy_cluster(deployment, self._system))
         world = RealWorld(self._seed)
         self._clock = world.now
-        self._plan = deployment.plan  # deploying may have corrected the topology
+        guessed, self._plan = (
+            self._plan.topology.client_nodes,
+            deployment.plan,
+        )  # deploying may have corrected the topology
         self._run_file.save(
             options=self._plan.experiment.stored_options(),
             topology=msgspec.to_builtins(list(self._plan.topology)),
@@ -316,6 +319,7 @@ class Runner:
             wall_base_ns=world.wall_base_ns,
             mono_base_ns=world.mono_base_ns,
             engine=cluster.engine,
+            clients_moved_from=[name for name in guessed if name in self._plan.topology.supporting_nodes],
             omitted_faults=skipped_faults(self._plan),
         )
         self._run_file.save_images(self._plan, cluster.images())
@@ -508,9 +512,9 @@ class Runner:
 
     def _save_results_of(self, coordinator: Coordinator) -> None:
         self._run_file.save(steps=msgspec.to_builtins([*coordinator.steps.values()]))
-        if coordinator.stopped_after_s is not None:
-            shortened = msgspec.structs.replace(self._plan.experiment, time_limit=coordinator.stopped_after_s)
-            self._run_file.save(options=shortened.stored_options())
+        if (length_s := coordinator.extended_to_s or coordinator.stopped_after_s) is not None:
+            as_run = msgspec.structs.replace(self._plan.experiment, time_limit=length_s)
+            self._run_file.save(options=as_run.stored_options())
         if coordinator.manual_requests:
             self._run_file.save(manual_faults=coordinator.manual_requests)
         if coordinator.states is not None:

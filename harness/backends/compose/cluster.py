@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
+import time
 from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -39,7 +40,7 @@ from raftstorm.harness.backends.docker.cluster import DockerCluster, NodeSpec, i
 from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
-from raftstorm.harness.errors import CannotRun, HelperFailed
+from raftstorm.harness.errors import CannotRun, HelperFailed, PluginError, StartFailed
 from raftstorm.harness.plugins.backend import ClientProbe, ServerSetup, StartHook
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
@@ -340,13 +341,18 @@ class ComposeCluster(DockerCluster):
             doubtful=possible_jobs(self._project, self._topology) if self._probe else (),
             notify=self._notify,
         )
+        began, observer = time.monotonic(), self._observer(nodes, self._probe) if self._probe else None
         try:
             async with asyncio.TaskGroup() as tasks:
                 tasks.create_task(startup.run())
-                if self._probe is not None:
-                    tasks.create_task(self._observer(nodes, self._probe).check(startup))
+                if observer is not None:
+                    tasks.create_task(observer.check(startup))
         except ExceptionGroup as errors:
-            raise errors.exceptions[0] from None
+            error = errors.exceptions[0]
+            has_waited = error.stage == "ready" if isinstance(error, StartFailed) else isinstance(error, PluginError)
+            if observer is not None and has_waited and time.monotonic() - began >= observer.startup_timeout_s:
+                await observer.check_after_timeout()
+            raise error from None
         _LONG_RUNNING[str(self._project.path)].update(startup.still_running)
 
     def _job_timeouts_s(self, startup_timeout_s: float) -> dict[str, float]:
@@ -361,7 +367,8 @@ class ComposeCluster(DockerCluster):
         # The observer reads the addresses of supporting services, and a firewalled one has that of its holder.
         holders = {name: self._firewall_holders[name] for name in self._firewalled if name not in nodes}
         containers = self._containers | holders
-        return Observer(self._project, self._topology, containers, nodes, self._port_plan.candidates, probe)
+        candidates, timeout_s = self._port_plan.candidates, self._traits.startup_timeout_s or READY_TIMEOUT_S
+        return Observer(self._project, self._topology, containers, nodes, candidates, probe, timeout_s, self._notify)
 
     async def _with_listening_ports(self, node: Node) -> Node:
         """Records the ports that a restart must wait for, if the node's role serves no clients."""

@@ -7,6 +7,8 @@
 3. Correct the guess. A running cluster's topology never changes, so WrongGuess carries a `--services` that leaves
    nothing open, and the stack starts again.
 
+Nodes on which the client fails may just be slow to start. They keep their clients for the whole start-up timeout.
+
 Nodes are judged in *groups*, which share a role and a name apart from its number, since followers may reject a client.
 Suppose that db1 and db2 were guessed to serve on port 7000, and listen on 7001 too. If the client works only on
 db1:7001, and the node `load` exits with code 0, then the stack starts again with `--services db1:7001,db2:7001`.
@@ -17,7 +19,7 @@ from __future__ import annotations
 import asyncio
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Final
 
@@ -89,6 +91,8 @@ class Observer:
     candidates: Mapping[str, Sequence[int]]
     """The published ports on which each node might serve clients, best first. Empty if the user has chosen."""
     probe: ClientProbe
+    startup_timeout_s: float
+    notify: Callable[[str], object]
 
     def __post_init__(self) -> None:
         self._may_choose_ports = bool(self.candidates)
@@ -104,12 +108,18 @@ class Observer:
         self._groups = list(groups.values())
         no_sockets = dict.fromkeys(self.nodes, Sockets())
         self._observed = _Observations(self._guessed_ports, self.candidates, no_sockets)
+        self._began, self._has_announced_wait = time.monotonic(), False
 
     async def check(self, startup: Startup) -> None:
         """Raises WrongGuess if the stack must start again."""
         if self._has_open_questions():
             await startup.wait_started()
             await self._watch(startup)
+            await self._compare_with_guess()
+
+    async def check_after_timeout(self) -> None:
+        """Raises WrongGuess if a service or a hook has waited in vain, while the client works on other nodes."""
+        if self._observed.working_ports() and any(map(self._observed.is_failing, self._groups)):
             await self._compare_with_guess()
 
     def _has_open_questions(self) -> bool:
@@ -124,7 +134,7 @@ class Observer:
     # Step 1: watch. Only this step changes `_observed`.
 
     async def _watch(self, startup: Startup) -> None:
-        began = last_starting = last_not_working = time.monotonic()
+        began = self._began = last_starting = last_not_working = time.monotonic()
         while True:
             now = time.monotonic()
             await self._read_sockets_and_exits()
@@ -175,14 +185,25 @@ class Observer:
         if not observed.working_ports():
             client_has_bug = ProbeResult.BROKEN in observed.results_on_guessed_ports().values()
             return up_s > 2 * (TIMEOUT_S if client_has_bug else LONG_TIMEOUT_S)
-        if working_s < LONG_TIMEOUT_S and await self._is_possible_job_busy():
+        is_late = time.monotonic() - self._began > self.startup_timeout_s
+        if not is_late and await self._is_possible_job_busy():
             return False
         if failing_groups := [group for group in self._groups if observed.is_failing(group)]:
-            return working_s > max(map(self._timeout_of_failing_s, failing_groups))
+            if working_s <= max(map(self._timeout_of_failing_s, failing_groups)):
+                return False
+            return is_late or self._work_on_other_ports(failing_groups)
         if startup.done:
             return True
         # A finished job or a missed node means that the stack starts again, so its start-up need not end.
         return 0 in observed.exit_codes.values() or bool(await self._find_missed_nodes())
+
+    def _work_on_other_ports(self, groups: Sequence[Sequence[str]]) -> bool:
+        working = self._observed.working_ports()
+        awaited = [name for group in groups if working.keys().isdisjoint(group) for name in group]
+        if awaited and not self._has_announced_wait:
+            self._has_announced_wait = True
+            self.notify(f"waiting up to {self.startup_timeout_s:g} s for the client to work on {', '.join(awaited)}")
+        return not awaited
 
     async def _is_possible_job_busy(self) -> bool:
         """Returns True while a possible job is at work and listens on no port. It may yet listen, or finish."""
@@ -294,7 +315,8 @@ class Observer:
             if name in ports and ports[name] != self._guessed_ports.get(name):
                 changes.append(f"the client works on {name}:{ports[name]}")
             elif name in self._guessed_ports and name not in ports:
-                changes.append(f"the client does not work on {name}:{self._guessed_ports[name]}")
+                address = f"{name}:{self._guessed_ports[name]}"
+                changes.append(f"the client does not work on {address} after {self.startup_timeout_s:g} s")
         changes += [f"{name} gets faults: nodes connect to it" for name in missed_nodes]
 
         inferred_ports = {node.name: node.client_ports[0] for node in self.topology if node.client_ports}

@@ -107,6 +107,8 @@ class RunMetadata(msgspec.Struct):
     exits: list[ServerExit] | None = None
     """The exits of the servers, on backends where the run watched for them."""
     omitted_faults: dict[str, list[str]] = {}
+    clients_moved_from: list[str] = []
+    """The nodes that were guessed to serve clients, but did not."""
     manual_faults: dict[str, dict[str, Any] | None] = {}
     """The details of faults that a user injected into real nodes, by id. None if the user named a variant."""
 

@@ -7,6 +7,7 @@ availability.
 
 from __future__ import annotations
 
+import json
 import time
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -206,7 +207,7 @@ def _build_verdict(stored: _StoredRun, results: Sequence[Result], began: float) 
 def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, Any]) -> dict[str, Any]:
     """Returns the verdict with a remark, the causes of its anomalies, and which of them were expected."""
     experiment, recording = stored.experiment, stored.recording
-    remarks: list[str] = []
+    remarks = list(_moved_clients(stored))
     evidence = _evidence(stored)
     if any(result.anomalies for result in results):
         evidence = _with_logs_and_checkers(evidence, stored)
@@ -228,6 +229,16 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     if not experiment.simulated:
         verdict = with_circumstances(verdict, evidence)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
+
+
+def _moved_clients(stored: _StoredRun) -> Iterator[str]:
+    if left := stored.metadata.clients_moved_from:
+        used = ", ".join(node.name for node in stored.metadata.topology if node.clients)
+        line = f"services = {json.dumps(stored.experiment.services)}"
+        yield (
+            f"Clients used only {used}, because they did not work on {', '.join(left)}. If those start slowly, raise "
+            f"startup_timeout_s. Otherwise put this in raftstorm.toml: {line}"
+        )
 
 
 def _evidence(stored: _StoredRun) -> Evidence:

@@ -33,6 +33,7 @@ if "LISTEN" in os.environ:
 kept = [call(*peer.split("/")) for peer in os.environ.get("CALL", "").replace("_", "").split()]
 if "SERVE" in os.environ:
     import sys
+    time.sleep(int(os.environ.get("DELAY", 0)))
     sys.argv[1:] = [os.environ["SERVE"]]
     exec(SERVER)
 if "LISTEN" in os.environ:
@@ -47,11 +48,12 @@ def raftstorm(tmp_path, monkeypatch, capsys, node_image):
     monkeypatch.setattr(observation, "TIMEOUT_S", 0.5)
     Path("program.py").write_text(PROGRAM)
 
-    def run(services, *arguments, ports=(), nemesis="none"):
+    def run(services, *arguments, ports=(), nemesis="none", timeout_s=60):
         common = {"image": node_image, "command": "python3 /program.py", "volumes": ["./program.py:/program.py:ro"]}
         Path("c.yml").write_text(json.dumps({"services": {name: common | keys for name, keys in services.items()}}))
         client = Path(dictionary.__file__).read_text().partition("class Dictionary(")[0]
-        Path("system.py").write_text(f"{client}DictionaryClient.client_ports = {ports}\n")
+        timeout = f"DictionaryClient.startup_timeout_s = {timeout_s}"
+        Path("system.py").write_text(f"{client}DictionaryClient.client_ports = {ports}\n{timeout}\n")
         with pytest.raises(SystemExit) as stopped:
             main([*arguments, "--compose", "c.yml", "--system", "system.py", "--nemesis", nemesis])
         output = "".join(capsys.readouterr())
@@ -101,8 +103,9 @@ def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm, monkeypatch):
         "store": {"environment": {"LISTEN": 82}, "command": "timeout 600 python3 /program.py"},  # nothing names it
         "former": {"command": slow_job},
     }
-    output = raftstorm(services, "run", "--time-limit", "1", "--name", "r", ports=(8080,))
-    assert "the client does not work on middle:8080" in output
+    output = raftstorm(services, "run", "--time-limit", "1", "--name", "r", ports=(8080,), timeout_s=8)
+    assert "the client does not work on middle:8080 after 8 s" in output
+    assert "Clients used only front, because they did not work on middle" in " ".join(output.split())
     run = json.loads(Path("results/runs/r/run.json").read_text())
     assert run["options"]["services"] == ["front=front:clients", "middle=middle", "store"]
     assert {node["role"]: node["clients"] for node in run["topology"]} == {
@@ -111,3 +114,15 @@ def test_a_run_finds_the_front_tier_and_waits_for_a_job(raftstorm, monkeypatch):
         "store": False,
     }
     assert Path("results/runs/r/nodes/former/service.log").read_text() == "formed\n"
+
+
+def test_clients_stay_with_a_role_that_is_slow_to_start(raftstorm, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    monkeypatch.setattr(observation, "LONG_TIMEOUT_S", 0.5)
+    services = {
+        "monitor": {"environment": {"SERVE": 8080}, "command": "timeout 600 python3 /program.py", "expose": [8080]},
+        "db": {"environment": {"LISTEN": 81, "SERVE": 8080, "DELAY": 4}, "depends_on": ["monitor"], "expose": [8080]},
+    }
+    raftstorm(services, "run", "--services=db,monitor", "--time-limit=1", "--name=r", ports=(8080,))
+    topology = json.loads(Path("results/runs/r/run.json").read_text())["topology"]
+    assert [node["name"] for node in topology if node["clients"]] == ["db"]
