@@ -64,8 +64,10 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     from raftstorm.harness.errors import CannotRun
     from raftstorm.harness.execution import dispatch
     from raftstorm.harness.run.config.loading import load_file, normalize, override
+    from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.run.progress import PlainDisplay, Progress
 
+    treat_hangup_as_sigterm()
     options = {name.replace("_", "-"): value for name, value in options.items()}
     if experiment:
         options = override(load_file(str(experiment)), normalize(options))

@@ -48,16 +48,17 @@ def _start_fork_server_with_sigterm_blocked() -> None:
     Its workers would count as dead, and be abandoned before they had removed their clusters."""
     from multiprocessing import forkserver, resource_tracker
 
-    resource_tracker.ensure_running()  # this unblocks the signal, so it must come first
-    before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
+    before = signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGHUP])
     try:
+        resource_tracker.ensure_running()  # this unblocks SIGTERM, so it must come first
+        signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM])
         forkserver.ensure_running()
     finally:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
 def _initialize_worker(initializer: Callable[[], object]) -> None:
-    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM, signal.SIGHUP])
     initializer()
 
 

@@ -19,6 +19,7 @@ import click
 
 from raftstorm.checkers.errors import HistoryError
 from raftstorm.harness.errors import RaftstormError, UntrustedCode
+from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
 from raftstorm.harness.run.runtime_tuning import tune_process
 from raftstorm.results.storage.errors import StoreError
 
@@ -133,6 +134,7 @@ def main(arguments: list[str] | None = None) -> None:
     arguments = (sys.argv[1:] if arguments is None else arguments) or ["--help"]
     debug = "--debug" in arguments
     tune_process()
+    treat_hangup_as_sigterm()
     _escape_unencodable_output()
     try:
         code = cli.main(arguments, prog_name="raftstorm", standalone_mode=False)

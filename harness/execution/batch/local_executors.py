@@ -19,7 +19,7 @@ from raftstorm.harness import node_loader
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.batch.runner import IS_CANCELLED, TICK_S, Executor, R, T, WorkerDied
 from raftstorm.harness.run.checking.time_budgets import available_cpus
-from raftstorm.harness.run.interrupts import ABORTS_S
+from raftstorm.harness.run.interrupts import ABORTS_S, treat_hangup_as_sigterm
 from raftstorm.harness.run.runtime_tuning import tune_process
 from raftstorm.python_child import process_pool
 
@@ -112,6 +112,7 @@ def _create_worker() -> ProcessPoolExecutor:
 
 def _initialize_worker() -> None:
     tune_process()
+    treat_hangup_as_sigterm()
     # Ctrl-C reaches every process of the terminal, but the parent decides when workers stop.
     signal.signal(signal.SIGINT, signal.SIG_IGN)
     threading.Thread(target=_exit_with_parent, daemon=True).start()
