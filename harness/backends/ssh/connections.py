@@ -6,6 +6,7 @@ import asyncio
 import os
 import socket
 from collections.abc import Iterable
+from contextlib import nullcontext, suppress
 from typing import Final
 
 import paramiko
@@ -45,15 +46,17 @@ class HostConnections:
         )
 
     def _client_keys(self, host: Host) -> tuple[paramiko.PKey, ...]:
-        """Returns the login key from the inventory, or else all keys of the SSH agent.
+        """Returns the login key from the inventory, or else those of the SSH configuration and of the agent.
 
-        A configured key is tried alone, because hosts may limit failed attempts."""
+        The inventory's key is tried alone, because hosts may limit failed attempts."""
         named = host.client_key
         if named is not None and named.can_sign():
             return (named,)
-        keys = self._agent_keys()
-        if named is not None:
-            keys = tuple(key for key in keys if key.asbytes() == named.asbytes())
+        wanted = host.identities if named is None else (named,)
+        keys = tuple(key for key in wanted if key.can_sign())
+        with suppress(CannotRun) if keys else nullcontext():
+            takes_any, public = named is None and not host.identities_only, [key.asbytes() for key in wanted]
+            keys += tuple(key for key in self._agent_keys() if takes_any or key.asbytes() in public)
         if keys:
             return keys
         if named is not None:

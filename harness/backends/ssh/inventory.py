@@ -6,19 +6,20 @@ Key files are read too, so that every error is reported with its line before any
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from functools import cache
-from glob import glob
+from os.path import expandvars
 from pathlib import Path
 from typing import Any, Final
-from urllib.parse import urlsplit
 
 import msgspec
 import paramiko
 
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.harness.backends.control.known_hosts import SSH_PORT, known_keys, parse_key
+from raftstorm.harness.backends.ssh.ssh_config import host_options
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.node.layout import CLIENT_PORT, PEER_PORT
 from raftstorm.harness.toml_file import TomlFile, check_names, read_toml, with_final_period
@@ -30,9 +31,10 @@ _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
 FOLDER: Final = re.compile(r"/[A-Za-z0-9_.-]+(/[A-Za-z0-9_.-]+)*")
 """The allowed directory names. LD_PRELOAD cannot contain spaces or colons."""
 _ADDRESS: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*|\[?[0-9A-Fa-f:.]+\]?")
+_HOP: Final = re.compile(r"(ssh://)?((?P<user>.+)@)?(?P<alias>\[.+\]|[^:]+)(:(?P<port>\d+))?")
 
 MAX_NESTING: Final = 8
-"""The limit for jump hosts and included files, which may form a loop."""
+"""The limit for jump hosts, which may form a loop."""
 KNOWN_HOSTS: Final = "~/.ssh/known_hosts"
 OTHER_KNOWN_HOSTS: Final = ("~/.ssh/known_hosts2", "/etc/ssh/ssh_known_hosts", "/etc/ssh/ssh_known_hosts2")
 """Where OpenSSH also looks by default."""
@@ -62,6 +64,15 @@ class Host:
     jump: Host | None = None
     ssh_config: tuple[str, str] | None = None
     """The SSH configuration that describes the host, and its alias there."""
+    identities: tuple[paramiko.PKey, ...] = ()
+    """That configuration's login keys. Unless `identities_only` is set, the agent's other keys follow them."""
+    identities_only: bool = False
+
+    @property
+    def description(self) -> str:
+        return f"{self.name} at {self.address} port {self.port}" + (
+            f" through {self.jump.address}" if self.jump else ""
+        )
 
     @property
     def as_root(self) -> bool:
@@ -171,7 +182,7 @@ def _check_entry(entry: _Entry) -> None:
         raise BadInput(f"'folder' takes an absolute path of letters, digits, '.', '_' and '-', not {entry.folder!r}")
 
 
-def _resolved(entry: _Entry, folder: Path, key_alias: str | None = None) -> Host:
+def _resolved(entry: _Entry, folder: Path, key_alias: str | None = None, files: Sequence[str] = ()) -> Host:
     client_host, client_port = _client_address(entry)
     address = entry.address.strip("[]")
     key_path = None if entry.key is None else resolve_path(folder, entry.key)
@@ -181,7 +192,7 @@ def _resolved(entry: _Entry, folder: Path, key_alias: str | None = None) -> Host
         port=entry.port,
         user=entry.user,
         become=NONE if entry.user == ROOT else entry.become,
-        host_keys=_host_keys(entry, key_alias or address, folder),
+        host_keys=_host_keys(entry, key_alias or address, folder, files),
         client_key=None if key_path is None else private_key(key_path),
         key_path=None if key_path is None else str(key_path),
         peer_address=(entry.peer_address or entry.address).strip("[]"),
@@ -193,10 +204,10 @@ def _resolved(entry: _Entry, folder: Path, key_alias: str | None = None) -> Host
     )
 
 
-def _host_keys(entry: _Entry, address: str, folder: Path) -> tuple[paramiko.PKey, ...]:
+def _host_keys(entry: _Entry, address: str, folder: Path, files: Sequence[str]) -> tuple[paramiko.PKey, ...]:
     if entry.host_key is not None:
         return pinned_host_key(entry.host_key)
-    return known_host_keys(address, entry.port, entry.known_hosts, folder)
+    return known_host_keys(address, entry.port, entry.known_hosts, folder, files or (KNOWN_HOSTS, *OTHER_KNOWN_HOSTS))
 
 
 def _client_address(entry: _Entry) -> tuple[str, int]:
@@ -237,53 +248,40 @@ def _configured_host(settings: Mapping[str, Any], folder: Path, depth: int = 0, 
     given = msgspec.convert(settings, _Entry)
     path = resolve_path(folder, given.ssh_config or "")
     try:
-        found = paramiko.SSHConfig.from_text(_with_includes(path)).lookup(given.address)
-        entry = msgspec.convert({**_config_settings(found, folder), **settings, "address": found["hostname"]}, _Entry)
-        earlier, _, last = (via or found.get("proxyjump", NONE)).rpartition(",")
-        hop = urlsplit(f"ssh://{last.removeprefix('ssh://')}")
-        alias = re.sub(r"^.*@|:\d+$", "", hop.netloc)  # `hostname` would be in lower case
-        jump_settings = {"name": "jump-host", "address": alias, "user": hop.username, "port": hop.port}
-    except (OSError, ValueError, paramiko.SSHException) as error:
+        overrides = {"user": settings.get("user"), "port": settings.get("port"), "proxyjump": via}
+        options = host_options(path, given.address, overrides)
+        found = {name: values[0] for name, values in options.items() if values}
+        entry = msgspec.structs.replace(given, address=found["hostname"], user=found["user"], port=int(found["port"]))
+        earlier, _, last = found.get("proxyjump", NONE).rpartition(",")
+        if not (hop := _HOP.fullmatch(last)):
+            raise ValueError(f"{last!r} is no jump host")
+    except (OSError, ValueError, KeyError) as error:
         raise BadInput(f"'ssh-config' {path} cannot be read: {getattr(error, 'strerror', error)}") from error
     if found.get("proxycommand"):
         raise BadInput(f"{path} gives {given.address} a ProxyCommand, which is not supported: use ProxyJump")
     if depth > MAX_NESTING:
         raise BadInput(f"the ProxyJump settings of {path} form a loop")
     _check_entry(entry)
-    host = replace(_resolved(entry, folder, found.get("hostkeyalias")), ssh_config=(str(path), given.address))
+    files = f"{found.get('userknownhostsfile', '')} {found.get('globalknownhostsfile', '')}".split()
+    host = replace(
+        _resolved(entry, folder, found.get("hostkeyalias"), files),
+        ssh_config=(str(path), given.address),
+        identities=tuple(_usable_keys(options["identityfile"], folder)),
+        identities_only=found.get("identitiesonly") == "yes",
+    )
     if last == NONE:
         return host
-    jump_settings |= {"ssh-config": given.ssh_config, "known-hosts": given.known_hosts}
+    jump_settings = {"name": "jump-host", "address": hop["alias"].strip("[]"), "user": hop["user"]}
+    jump_settings |= {"port": int(hop["port"] or 0), "ssh-config": given.ssh_config, "known-hosts": given.known_hosts}
     jump = _configured_host({name: value for name, value in jump_settings.items() if value}, folder, depth + 1, earlier)
-    return replace(host, jump=replace(jump, client_key=jump.client_key or host.client_key))
+    identities = tuple(filter(None, (*jump.identities, host.client_key, *host.identities)))
+    return replace(host, jump=replace(jump, identities=identities))
 
 
-def _config_settings(found: Mapping[str, Any], folder: Path) -> dict[str, Any]:
-    """Translates a host's SSH options into the inventory's settings. Of several files, the first that exists counts."""
-    settings = {"user": found.get("user", ROOT), "port": int(found.get("port", SSH_PORT))}
-    files = {"key": found.get("identityfile", []), "known-hosts": found.get("userknownhostsfile", "").split()}
-    for name, paths in files.items():
-        if paths:
-            settings[name] = next((path for path in paths if resolve_path(folder, path).exists()), paths[0])
-    return settings
-
-
-def _with_includes(path: Path, depth: int = 0) -> str:
-    """Reads a configuration with the files that it includes, which paramiko would ignore."""
-    if depth > MAX_NESTING:
-        raise ValueError("its Include lines form a loop")
-    lines, section = [], "Host *"
-    for line in path.read_text("utf-8", "replace").splitlines():
-        keyword, *arguments = re.split(r"[\s=]+", line.strip())
-        if keyword.lower() in ("host", "match"):
-            section = line
-        if keyword.lower() != "include":
-            lines.append(line)
-            continue
-        for pattern in arguments:
-            for name in sorted(glob(str(resolve_path(Path.home() / ".ssh", pattern.strip('"'))))):
-                lines += [_with_includes(Path(name), depth + 1), section]
-    return "\n".join(lines)
+def _usable_keys(paths: Sequence[str], folder: Path) -> Iterator[paramiko.PKey]:
+    for path in paths:
+        with suppress(BadInput):  # ssh skips it too
+            yield private_key(resolve_path(folder, expandvars(path)))
 
 
 # Loads the host keys and login keys of an inventory. Errors are clauses, to which the caller adds the location.
@@ -302,11 +300,13 @@ def pinned_host_key(line: str) -> tuple[paramiko.PKey, ...]:
         raise BadInput(f"'host-key' takes a line like 'ssh-ed25519 AAAA...', not {line!r}") from error
 
 
-def known_host_keys(address: str, port: int, known_hosts: str | None, folder: Path) -> tuple[paramiko.PKey, ...]:
+def known_host_keys(
+    address: str, port: int, known_hosts: str | None, folder: Path, defaults: Sequence[str]
+) -> tuple[paramiko.PKey, ...]:
     """Looks up a host in the known_hosts files. Raises BadInput if it has no key there."""
-    path = resolve_path(folder, known_hosts or KNOWN_HOSTS)
+    path = resolve_path(folder, known_hosts or defaults[0])
     if known_hosts is None:
-        text = "\n".join(_read_or_empty(resolve_path(folder, default)) for default in (KNOWN_HOSTS, *OTHER_KNOWN_HOSTS))
+        text = "\n".join(_read_or_empty(resolve_path(folder, default)) for default in defaults)
     else:
         try:
             text = path.read_text("utf-8", "replace")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+import shutil
 from pathlib import Path
 
 import paramiko
@@ -200,6 +201,10 @@ def configured(folder: Path, config: str, settings: str = "") -> Inventory:
     return read(folder, f'ssh-config = "config"\n[[host]]\nname = "db"\n{settings}')
 
 
+needs_ssh = pytest.mark.skipif(not shutil.which("ssh"), reason="ssh is not installed")
+
+
+@needs_ssh
 def test_ssh_config(tmp_path: Path) -> None:
     (tmp_path / "id").write_text(private_text(CLIENT_KEY))
     (tmp_path / "gates").write_text("Host Gate\nHostName 10.0.0.8\nUser bob\n")
@@ -207,7 +212,7 @@ def test_ssh_config(tmp_path: Path) -> None:
     [host] = configured(tmp_path, f"{config}ProxyJump Gate,eve@10.0.0.9:24", "port = 25").hosts
     hops = [(each.user, each.address, each.port) for each in (host, host.jump, host.jump.jump)]
     assert hops == [("ann", "10.0.0.1", 25), ("eve", "10.0.0.9", 24), ("bob", "10.0.0.8", 22)]
-    assert (host.client_key, host.peer_address) == (CLIENT_KEY, "10.0.0.1")
+    assert (host.identities, host.peer_address) == ((CLIENT_KEY,), "10.0.0.1")
 
 
 @pytest.mark.parametrize(
@@ -220,6 +225,40 @@ def test_ssh_config(tmp_path: Path) -> None:
         ("nonsense", "cannot be read"),
     ],
 )
+@needs_ssh
 def test_bad_ssh_config(tmp_path: Path, line: str, message: str) -> None:
     with pytest.raises(BadInput, match=message):
         configured(tmp_path, f"Host db\nHostName 10.0.0.1\n{line}")
+
+
+@needs_ssh
+@pytest.mark.parametrize(
+    "other",
+    [
+        "Host live # replaces db\nHostName 10.0.0.9",
+        "Host *.live\nInclude {}/live",
+        "Match originalhost other\nInclude {}/live",
+        "Match Host other\nHostName 10.0.0.9",
+    ],
+)
+def test_another_hosts_settings_never_apply(tmp_path: Path, other: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "live").write_text("Host db*\nHostName 10.0.0.9\n")
+    config = f"{other.format(tmp_path)}\nHost db\nHostName 10.0.0.1"
+    assert configured(tmp_path, config).hosts[0].address == "10.0.0.1"
+    monkeypatch.setenv("PATH", str(tmp_path))
+    with pytest.raises(BadInput, match="needs the program ssh"):
+        configured(tmp_path, config)
+
+
+@needs_ssh
+def test_plain_forms_are_read_as_ssh_reads_them(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    keys = {"first": generate(), "second": CLIENT_KEY}
+    for name, key in keys.items():
+        (tmp_path / name).write_text(private_text(key))
+    config = "".join(f"IdentityFile {tmp_path}/{name}\n" for name in ("absent", *keys))
+    config += f"UserKnownHostsFile {tmp_path}/first {tmp_path}/known\n# a comment\nHost DB\nPort 1\n"
+    config += "host a d?\n\thostname 10.0.0.1\nProxyJump eve@10.0.0.2:24,10.0.0.3\nHost db\nHostName 10.0.0.9\nPort 23"
+    with_ssh = configured(tmp_path, config)
+    assert with_ssh.hosts[0].identities == tuple(keys.values())
+    monkeypatch.setenv("PATH", str(tmp_path))
+    assert configured(tmp_path, config) == with_ssh
