@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import io
 import re
+import shlex
 import subprocess
 import time
 from collections.abc import Iterator, Mapping, Sequence
@@ -68,6 +69,17 @@ printf '%s\\n' 'HostKey /etc/ssh/key' 'AuthorizedKeysFile /etc/ssh/admitted' 'St
 'MaxSessions 100' 'MaxStartups 100' 'Subsystem sftp internal-sftp' > /etc/ssh/sshd_config; \
 unset HOST_KEY CLIENT_KEY; /usr/sbin/sshd; exec sleep infinity"""
 
+# Only this unit starts, because the usual ones would configure the kernel, which the container shares.
+WITH_SYSTEMD = """\
+RUN apt-get -qq update && apt-get -qq -o Dpkg::Use-Pty=0 install --no-install-recommends systemd > /dev/null \\
+ && printf '[Unit]\\nDefaultDependencies=no\\n[Service]\\nExecStart=sleep infinity\\nStandardOutput=null\\n' \\
+    > /etc/systemd/system/idle.service
+ENV container=docker
+"""
+# The container has a cgroup namespace, so these are only its own groups, in cgroup v1 and v2.
+_START_SYSTEMD = """\
+mount -o remount,bind,rw /sys/fs/cgroup/systemd || mount -o remount,bind,rw /sys/fs/cgroup; mount --make-rshared /; \
+exec /lib/systemd/systemd --unit=idle.service"""
 
 _WAIT_FOR_BOOT = "until ps -eo args= | grep -qx 'sleep infinity' && ss -Hltn | grep -q ':22 '; do sleep 0.1; done"
 """Waits until the host has booted, so that its state can serve as a baseline."""
@@ -165,20 +177,23 @@ class Hosts:
 
 
 @contextmanager
-def hosts(names: Sequence[str], base: str, folder: Path, settings: Mapping[str, str] | None = None) -> Iterator[Hosts]:
+def hosts(
+    names: Sequence[str], base: str, folder: Path, settings: Mapping[str, str] | None = None, *, systemd: bool = False
+) -> Iterator[Hosts]:
     """Starts hosts under a unique run name. `base` is the node image, and `settings` are network sysctls."""
     run, client_key = f"test-hosts-{uuid4().hex[:8]}", generate()
     labels = {RUN_LABEL: run, OWNER_LABEL: owner()}
     with closing(connect()) as client:
-        image = host_image(client, base)
+        image = host_image(client, base, systemd=systemd)
         network = client.networks.create(f"raftstorm-{run}", labels=labels)
         made: list[Machine] = []
         try:
             made.extend(
-                _machine(client, image, network.name, labels, name, client_key, settings or {}) for name in names
+                _machine(client, image, network.name, labels, name, client_key, settings or {}, systemd)
+                for name in names
             )
             for machine in made:
-                machine.run(_WAIT_FOR_BOOT)
+                machine.run(f"timeout 120 sh -c {shlex.quote(_WAIT_FOR_BOOT)}")
             yield Hosts(folder, made, client_key)
         finally:
             for machine in made:
@@ -194,6 +209,7 @@ def _machine(
     name: str,
     client_key: paramiko.PKey,
     settings: Mapping[str, str],
+    systemd: bool,
 ) -> Machine:
     host_key = generate()
     container = client.containers.run(
@@ -208,7 +224,7 @@ def _machine(
         network=network,
         # Volumes, because some image storage drivers make reading a file a thousand times slower.
         mounts=[Mount(target=target, source=None, type="volume", labels=labels) for target in _DISKS],
-        init=True,
+        **({"cgroupns": "private", "tmpfs": {"/run": ""}} if systemd else {"init": True}),
         detach=True,
     )
     container.reload()
@@ -223,9 +239,12 @@ def _machine(
     )
 
 
-def host_image(client: docker.DockerClient, base: str) -> str:
+def host_image(client: docker.DockerClient, base: str, *, systemd: bool = False) -> str:
     """Builds the image if necessary and returns its tag."""
-    dockerfile = DOCKERFILE.format(base=base, boot=BOOT.replace("\\", "\\\\").replace('"', '\\"'))
+    boot = BOOT.replace("exec sleep infinity", _START_SYSTEMD) if systemd else BOOT
+    dockerfile = DOCKERFILE.format(base=base, boot=boot.replace("\\", "\\\\").replace('"', '\\"'))
+    if systemd:
+        dockerfile += WITH_SYSTEMD
     tag = f"raftstorm/test-host:{sha256(dockerfile.encode()).hexdigest()[:12]}"
     try:
         client.images.get(tag)

@@ -32,6 +32,8 @@ from raftstorm.checkers.operations.operation import Operation
 
 TOOK_EFFECT: Final = "took_effect_ns"
 """The evidence key of the two times between which an injection or a healing acted, on one node or on all."""
+UNDONE: Final = "undone_ns"
+"""The evidence key of the two times between which a supervisor started a server that a fault was to keep down."""
 FORCED: Final = "forced"
 """The evidence key of every graceful stop. It is true if the server outlasted its grace period, and was killed."""
 PRECISE_NS: Final = 200_000_000
@@ -90,11 +92,11 @@ def _node_evidence(evidence: Any, node: str) -> Mapping[str, Any]:
     return on_node if isinstance(on_node, dict) else {}
 
 
-def _narrow_by_evidence(moment: Moment, result: Event | None, node: str) -> Moment:
+def _narrow_by_evidence(moment: Moment, result: Event | None, node: str, key: str = TOOK_EFFECT) -> Moment:
     """Narrows a moment by the times that the result of an injection or a healing records."""
     if result is None or not isinstance(result.evidence, dict):
         return moment
-    times = _node_evidence(result.evidence, node).get(TOOK_EFFECT) or result.evidence.get(TOOK_EFFECT)
+    times = _node_evidence(result.evidence, node).get(key) or result.evidence.get(key)
     return moment.within(*times) if isinstance(times, list) and len(times) == 2 else moment
 
 
@@ -211,6 +213,14 @@ class FaultInterval:
         healed_ns = self.to_ns(end_ns)
         if self.end is None:
             return Moment(healed_ns, healed_ns)
+        restarts = evidence_with(self.ended or self.end, UNDONE)
+        whole = Moment(self.requested_ns, healed_ns)
+        undone = {name: _narrow_by_evidence(whole, self.ended, name, UNDONE) for name in restarts}
+        if node in undone:
+            return undone[node]
+        if undone and node == _WHOLE_FAULT:
+            moments = [self.release(end_ns, name) for name in {*undone, *self.names("targets")} if name]
+            return Moment(min(moments).earliest, max(each.latest for each in moments))
         return _narrow_by_evidence(Moment(self.end.time, max(self.end.time, healed_ns)), self.ended, node)
 
     def surely_ns(self, end_ns: int) -> tuple[int, int]:

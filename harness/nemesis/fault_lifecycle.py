@@ -34,6 +34,7 @@ from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.fault_arguments import EXACT, KEY, is_tier, named_groups, select_group
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
+from raftstorm.harness.nemesis.power import Outage
 from raftstorm.harness.nemesis.process import Kill, Terminate
 from raftstorm.harness.nemesis.targets import choose_leader, without_leader
 from raftstorm.harness.nemesis.weighted_shuffle import WeightedShuffle
@@ -371,7 +372,7 @@ class FaultLifecycle:
     def _watch_for_supervisor(self) -> Task[None] | None:
         """Ends a kill as soon as a supervisor has undone it, so that the history shows how long it really lasted."""
         processes = self._context.capabilities.processes
-        if type(self._injection) not in (Kill, Terminate) or not isinstance(processes, NoticesSupervisors):
+        if type(self._injection) not in (Kill, Terminate, Outage) or not isinstance(processes, NoticesSupervisors):
             return None
 
         async def watch() -> None:

@@ -6,6 +6,7 @@ environment, and their descendants. As a script, it takes an action, the node's 
 
     KILL, STOP, CONT    signals the server's processes, and prints the state of one that has not followed, if any
     list                prints their pids, parents first
+    age                 prints the seconds since the main process started, if it is alive
     adopt               records a server that node-start has not started, or fails if it is older than the run
 
 Every kill and pause waits for the imports, so there are few.
@@ -89,7 +90,7 @@ def main_process(state: str) -> list[int]:
     return [pid] if recorded(f"{state}/server.parent") and Process(pid).start == start else []
 
 
-def _unit(main: int, state: str, table: dict[int, Process]) -> list[int]:
+def unit_processes(main: int, state: str, table: dict[int, Process]) -> list[int]:
     groups = read(f"/proc/{main}/cgroup")
     if ".service\n" not in groups or groups == read("/proc/self/cgroup"):
         return []
@@ -100,7 +101,7 @@ def _unit(main: int, state: str, table: dict[int, Process]) -> list[int]:
 def server_processes(state: str, mains: list[int]) -> list[Process]:
     table, parents = process_table(), recorded(f"{state}/server.parent")
     mains = [pid for pid in mains if pid in table and not predates_run(table[pid], state)]
-    units = [pid for main in mains for pid in _unit(main, state, table)]
+    units = [pid for main in mains for pid in unit_processes(main, state, table)]
     found = with_descendants([*parents, *mains, *units], table)
     return [table[pid] for pid in found if pid not in parents and table[pid].name != TRACER]
 
@@ -163,6 +164,9 @@ def adopt(state: str, main: int) -> None:
 def run_action(action: str, state: str, pid: str = "0") -> None:
     if action == "adopt":
         adopt(state, int(pid))
+    elif action == "age":
+        if (process := Process(int(pid))).is_alive:
+            print(time.clock_gettime(time.CLOCK_BOOTTIME) - process.start_s)
     elif action in ("list", "descendants"):  # of node-parent
         mains = [int(pid), *main_process(state), *recorded(f"{state}/{ADOPTED}")] if action == "list" else []
         sys.stdout.writelines(f"{each.pid}\n" for each in server_processes(state, mains))

@@ -263,6 +263,7 @@ class ShellPower(DiskCapability):
         state = await signal(node, pid, "KILL", UNTIL_GONE)
         if state != GONE:
             raise FaultError(f"{node.name}: process {pid} still runs without power, in state {state}")
+        node.stopped_ns.append(start_ns)
         if may_be_restarted:  # no service manager does that on a machine without power
             await run(node, service_command(node, "stop"), timeout_s=2 * REQUEST_TIMEOUT_S)
         if "call" in outage:

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftstorm.checkers.cluster.fault_intervals import FORCED
+from raftstorm.checkers.cluster.fault_intervals import FORCED, UNDONE
 from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.checkers.servers.server_exits import SUPERVISED, UNHANDLED, UNRESPONSIVE
 from raftstorm.harness.errors import ControlError, ServerEnded
@@ -27,6 +27,7 @@ from raftstorm.harness.shell.process_state import (
     cpu_wait_s,
     is_ignored_by_pid_1,
     process_state,
+    processes_command,
     signal,
 )
 from raftstorm.harness.shell.server import is_adopted, is_still_running, node_pid, service_command, start_node
@@ -36,6 +37,7 @@ STARTUP_TIMEOUT_S: Final = 10.0
 """The default time for a server to recover its log and respond. Time spent waiting for a CPU does not count."""
 STATUS_TIMEOUT_S: Final = 1.0
 POLL_INTERVAL_S: Final = 0.1
+SUPERVISOR_INTERVAL_S: Final = 0.5
 _CHILD_KILLER: Final = Path(child_killer.__file__).read_text("utf-8")
 POLICY_DELAY_S: Final = 0.5
 """The pause between attempts to start a service whose restart policy retries after a failure."""
@@ -48,18 +50,27 @@ class ShellProcesses(NodeCapability):
         """The evidence of each restart by a supervisor, until the healing records it."""
 
     async def wait_for_supervisor(self, names: Collection[str]) -> bool:
-        began_ns, is_service = self._world.now(), traits(self._system).host_service is not None
         with suppress(ControlError):
-            watched = [
-                name for name, node in self._nodes.items() if name in names and (is_service or await is_adopted(node))
-            ]
+            watched = [node for name, node in self._nodes.items() if name in names and await self._is_supervised(node)]
             while watched:
-                for name in watched:
-                    if await node_pid(self._system, self._nodes[name]) is not None:
-                        self._supervised[name] = {SUPERVISED: round((self._world.now() - began_ns) / 1e9, 2)}
+                for node in watched:
+                    if await node_pid(self._system, node) is not None:
                         return True
-                await self._world.sleep(POLL_INTERVAL_S)
+                await self._world.sleep(SUPERVISOR_INTERVAL_S)
         return False
+
+    async def _is_supervised(self, node: Node) -> bool:
+        return traits(self._system).host_service is not None or await is_adopted(node)
+
+    async def _date_restart(self, node: Node, pid: int) -> None:
+        """Takes the start time of a server that runs, although a fault has ended it and we have not started it."""
+        stopped_ns, sent_ns = node.stopped_ns[-1], self._world.now()
+        node.stopped_ns.clear()
+        if await self._is_supervised(node) and (
+            age_s := (await run(node, processes_command(node, "age", pid))).strip()
+        ):
+            started = [max(stopped_ns, now - round(float(age_s) * 1e9)) for now in (sent_ns, self._world.now())]
+            self._supervised[node.name] = {SUPERVISED: round((started[1] - stopped_ns) / 1e9, 2), UNDONE: started}
 
     async def kill(self, names: Collection[str]) -> Evidence:
         return await self._each(names, self._kill, "kill", Done.KILL)
@@ -86,6 +97,7 @@ class ShellProcesses(NodeCapability):
         pid = await running_pid(self._system, node)
         start_ns = self._world.now()
         await _kill_process(node, pid)
+        node.stopped_ns.append(start_ns)
         return {"pid": pid, "state": GONE, **took_effect(self._world, start_ns)}
 
     async def _kill_child(self, node: Node) -> Details:
@@ -113,6 +125,7 @@ class ShellProcesses(NodeCapability):
         waited_s = round((self._world.now() - sent_ns) / 1e9, 3)
         if not has_exited:
             await _kill_process(node, pid)
+        node.stopped_ns.append(start_ns)
         unhandled = {UNHANDLED: True} if is_ignored else {}
         return {"pid": pid, "signal": name, "waited_s": waited_s, FORCED: not has_exited, **unhandled, **timing}
 
@@ -135,8 +148,10 @@ class ShellProcesses(NodeCapability):
         return await process_state(node, pid) == GONE and not await is_still_running(self._system, node, pid)
 
     async def _start(self, node: Node) -> Details:
-        """Starts the server, unless an earlier attempt already did."""
-        return {"pid": await node_pid(self._system, node) or await start_node(self._system, node)}
+        """Starts the server, unless an earlier attempt or a supervisor already did."""
+        if (pid := await node_pid(self._system, node)) and node.stopped_ns:
+            await self._date_restart(node, pid)
+        return {"pid": pid or await start_node(self._system, node)}
 
     async def _restart(self, node: Node) -> Details:
         """Starts the server and waits for its response. A failed start is retried if its restart policy says so.

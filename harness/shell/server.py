@@ -77,6 +77,7 @@ async def start_node(system: System, node: Node) -> int:
     The system's `after_start` hook follows. A server that is already running is left alone."""
     async with node.starting:
         if (pid := await node_pid(system, node)) is None:
+            node.stopped_ns.clear()
             pid = await (node.server.start(node) if node.server else start_and_adopt(system, node))
             await run_after_start(system, node, pid)
         return pid

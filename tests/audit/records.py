@@ -112,7 +112,7 @@ class Injection:
     @property
     def times(self):
         """Every time that its events and their evidence record."""
-        recorded = re.findall(r'"took_effect_ns": \[(\d+), (\d+)\]', json.dumps(self.events))
+        recorded = re.findall(r'"(?:took_effect|undone)_ns": \[(\d+), (\d+)\]', json.dumps(self.events))
         return [*(each["time"] for each in self.events), *(int(time) for pair in recorded for time in pair)]
 
 

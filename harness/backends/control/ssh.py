@@ -19,8 +19,9 @@ import threading
 import time
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import Future, ThreadPoolExecutor
-from contextlib import closing, contextmanager, suppress
+from contextlib import contextmanager, suppress
 from dataclasses import replace
+from secrets import token_hex
 from typing import Final, TypeVar
 
 import paramiko
@@ -45,6 +46,7 @@ THREADS: Final = 8
 CONNECT_TIMEOUT_S: Final = 10.0
 FILE_TIMEOUT_S: Final = 120.0
 _RETRY_INTERVAL_S: Final = 0.04
+_OUTPUT_START: Final = f"output-{token_hex(8)}:"
 _CHUNK_BYTES: Final = 1 << 18
 _WINDOW_BYTES: Final = 1 << 24
 """How much of a command's output may be in transit. A command that writes more than this to stderr while its stdout is
@@ -95,10 +97,6 @@ class SshControl:
         """Replaces the file atomically."""
         code, _, stderr = await self._execute(atomic_write_command(path, len(data), mode=mode), data, FILE_TIMEOUT_S)
         self._check_file(f"write {path}", code, stderr)
-
-    async def upload(self, path: str, data: bytes) -> None:
-        """Uploads a file over SFTP as the login user, without sudo."""
-        await self._in_thread(lambda: self._upload(path, data))
 
     def second_connection(self) -> SshControl:
         return SshControl(self._endpoint)
@@ -156,7 +154,7 @@ class SshControl:
                     _send(channel, data)
                 stdout = b"".join(_read(channel.recv))
                 stderr = b"".join(_read(channel.recv_stderr))
-                return _exit_code(channel), stdout, stderr
+                return _exit_code(channel), _without_greeting(stdout), _without_greeting(stderr)
         except TimeoutError as error:
             raise self._error(f"`{_short(command)}` timed out after {timeout_s:g} s") from error
 
@@ -182,27 +180,14 @@ class SshControl:
                 return shell
             _close(shell.channel)
 
-    def _upload(self, path: str, data: bytes) -> None:
-        deadline = time.monotonic() + FILE_TIMEOUT_S
-        with self._channel(deadline) as channel:
-            try:
-                channel.invoke_subsystem("sftp")
-                with closing(paramiko.SFTPClient(channel)) as client, client.open(path, "wb") as file:
-                    file.set_pipelined(True)
-                    file.write(data)
-            except PermissionError as error:
-                raise self._error(f"{self._endpoint.user} may not write {path}") from error
-            except (paramiko.SSHException, EOFError) as error:
-                raise self._error(
-                    f"{path} could not be sent by SFTP ({error or 'the subsystem sftp ended'})"
-                ) from error
-
     def _command_line(self, command: str, data: bytes) -> str:
         """Returns what sshd executes. `Endpoint.through` is an `env` prefix, which also sets the tags."""
         script = _script(command, data)
         if not self._endpoint.through:
             return script
         tags = [f"{name}={value}" for name, value in self.tags.items()]
+        # A server that changes its user must still reach the run's files.
+        script = f"umask 022; printf {_OUTPUT_START}; printf {_OUTPUT_START} >&2; {script}"
         return f"{self._endpoint.through} {shlex.join([*tags, 'sh', '-c', script])}"
 
     @contextmanager
@@ -216,7 +201,19 @@ class SshControl:
             _close(channel)
 
     def _open_channel(self, deadline: float) -> paramiko.Channel:
+        """Waits for another command to end if sshd refuses a further session."""
         transport = self._ensure_connected(deadline)
+        while True:
+            try:
+                return self._open_session(transport, deadline)
+            except paramiko.SSHException as error:
+                if not transport.is_active():
+                    raise
+                if time.monotonic() + 1 > deadline:
+                    raise self._error("sshd refuses another session: raise MaxSessions in its sshd_config") from error
+                time.sleep(_RETRY_INTERVAL_S)
+
+    def _open_session(self, transport: paramiko.Transport, deadline: float) -> paramiko.Channel:
         opening = self._channel_openers.submit(transport.open_session, window_size=_WINDOW_BYTES, timeout=math.inf)
         try:
             return opening.result(seconds_left(deadline))
@@ -268,6 +265,11 @@ def _script(command: str, data: bytes) -> str:
     if not data:
         return f"exec < /dev/null\n{command}"
     return f"(\n{command}\n)\ncode=$?\ncat > /dev/null\nexit $code"
+
+
+def _without_greeting(output: bytes) -> bytes:
+    """Removes what the login shell's start-up files have printed."""
+    return output.split(_OUTPUT_START.encode(), 1)[-1]
 
 
 def _close(channel: paramiko.Channel) -> None:

@@ -7,6 +7,7 @@ owner on another machine always counts as alive.
 from __future__ import annotations
 
 import asyncio
+import sys
 
 from raftstorm.harness.backends.control.ssh import SshControl
 from raftstorm.harness.backends.ssh.connections import HostConnections
@@ -47,6 +48,7 @@ async def _clean_host(control: SshControl, host: Host, force: bool, cleaned: Cle
         elif not (claim.abandoned or force):
             cleaned.in_use.append(f"{host.name}, by {claim.description}")
         else:
+            sys.stderr.write(f"cleaning {host.description}\n")
             removed = await release(control, base, text)
             killed = f", with {len(removed['processes'])} processes" if removed["processes"] else ""
             cleaned.removed.append(f"from {host.name} {claim.description}{killed}")

@@ -157,11 +157,15 @@ class HostsCluster(Cluster):
         await gather_all([state.watch.check() for state in self._states if state.watch is not None])
 
     async def finish_startup(self) -> None:
-        """Makes a service's first start durable, as the kernel would have done long before a power failure."""
-        if self._faulty_disks and self._service is not None:
-            await gather_all(
-                [run_checked(node, "sync the disk", sync_command(node.layout.data)) for node in self.nodes]
-            )
+        """Checks again where a service has its data, and syncs it, as Linux would have long before a power failure."""
+
+        async def finish(node: Node) -> None:
+            await run_checked(node, "use the service", service_command(node, "check_data"))
+            if self._faulty_disks:
+                await run_checked(node, "sync the disk", sync_command(node.layout.data))
+
+        if self._service is not None:
+            await gather_all(list(map(finish, self.nodes)))
 
     def _resets(self, world: World) -> ShellResets:
         chains = self._chains()
@@ -233,6 +237,7 @@ class HostsCluster(Cluster):
         await gather_all([self._preflight(state) for state in self._states])
         if "packets" in self._needs:
             self._probes = _probe_ports(self._states, self._ports.values())
+        self._notify(f"using {', '.join(host.description for host in self._inventory.hosts)}")
         # Always in the same order, so that if two runs want the same hosts, one of them gets all.
         for state in sorted(self._states, key=lambda state: (state.host.address, state.host.port)):
             await uninterruptible(self._claim(state))
@@ -395,7 +400,7 @@ async def _borrow_service(state: _HostState, node: Node, service: Service) -> No
 
 async def _install(state: _HostState, node: Node) -> None:
     await run_helper(state.control, "make", state.folder, state.host.user)
-    await state.control.upload(f"{state.folder}/{_ARCHIVE}", host_archive())
+    await state.control.write_file(f"{state.folder}/{_ARCHIVE}", host_archive())
     folders = shlex.join(node.layout.folders)
     unpack = f"mkdir -p {folders} && tar -x -f {_ARCHIVE} && rm {_ARCHIVE} && python3 -m compileall -q code"
     await run_checked(node, "unpack the node", f"cd {shlex.quote(state.folder)} && {unpack}")

@@ -28,7 +28,8 @@ from raftstorm.harness.shell.server import error_summary
 RUN_VARIABLE: Final = server_processes.RUN_VARIABLE
 """The environment variable that tags every process of a run with its directory."""
 _SOURCE: Final = script(remote_helper, server_processes, service).encode()
-_TIMEOUT_S: Final = 60.0
+_TIMEOUT_S: Final = 300.0
+"""A cleanup may have to stop a service, and to copy its data."""
 _SUFFIX_LENGTH: Final = 6
 
 

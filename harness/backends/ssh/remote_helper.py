@@ -16,8 +16,8 @@ Version 0.1.0 may also have left network devices with the prefix `devices`, whic
 
 from __future__ import annotations
 
+import fcntl
 import json
-import math
 import os
 import pwd
 import re
@@ -30,7 +30,7 @@ import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterable
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 
 from raftstorm.harness.on_nodes.server_processes import Process, run_processes
 from raftstorm.harness.on_nodes.service import BorrowedService, mounts
@@ -108,17 +108,14 @@ def release(base: str, text: str, caller: str = "") -> dict[str, list[str]]:
         )
     if held(base) != text:
         return {"processes": [], "chains": [], "devices": [], "folders": []}
-    service, used_until = BorrowedService(f"{record['folder']}/state"), math.inf
-    if service.record and caller != "owner":
-        used_until = service.last_use()
-    if service.record and used_until == math.inf:
-        service.stop()
+    service = BorrowedService(f"{record['folder']}/state")
+    notes = service.shut_down(by_owner=caller == "owner") if service.record else []
     killed = kill_run(record["folder"])
     unmount_disk(service.record.get("data_directory", f"{os.path.realpath(record['folder'])}/data"), record["folder"])
     devices = remove_devices(record["folder"], prefix) if prefix and record.get("packets") else []
     tables = ("filter", "raw") if record.get("packets") else ("filter",)
     chains = remove_run_chains(record["chains"], tables) if record.get("firewall", True) else []
-    notes = service.reset(used_until, by_owner=caller == "owner") if service.record else []
+    notes += service.reset(by_owner=caller == "owner") if service.record else []
     folders = [record["folder"]] if os.path.isdir(record["folder"]) else []
     for folder in folders:
         shutil.rmtree(folder)
@@ -127,6 +124,14 @@ def release(base: str, text: str, caller: str = "") -> dict[str, list[str]]:
         os.rmdir(base)
     removed = {"processes": killed, "chains": chains, "devices": devices, "folders": folders}
     return {**removed, "notes": notes} if notes else removed
+
+
+def release_in_turn(base: str, *arguments: str) -> dict[str, list[str]]:
+    """Waits for any other cleanup, such as that of a run which has died while it lasted."""
+    with ExitStack() as stack:
+        with suppress(FileNotFoundError):
+            fcntl.flock(stack.enter_context(open(f"{base}/{LOCK}", "r+")), fcntl.LOCK_EX)
+        return release(base, *arguments)
 
 
 def unmount_disk(path: str, folder: str) -> None:
@@ -260,7 +265,7 @@ COMMANDS: dict[str, Callable[..., object]] = {
     "held": held,
     "make": make,
     "ports": ports,
-    "release": release,
+    "release": release_in_turn,
 }
 
 

@@ -114,6 +114,8 @@ class Node:
     """The group whose view this is, if it is one of `client_views`."""
     command: list[str] = field(default_factory=list, compare=False, repr=False)
     """The variables and arguments with which the server was last started."""
+    stopped_ns: list[int] = field(default_factory=list, compare=False, repr=False)
+    """When faults have ended the server since the harness last started it."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""

@@ -4,16 +4,13 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Mapping
-from typing import Any, Final
+from typing import Any
 
 from raftstorm.harness.errors import BadInput, ServerEnded
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Service
-from raftstorm.harness.shell.server import log_path, log_tail, run_checked, server_pid, service_command, state_file
+from raftstorm.harness.shell.server import log_path, log_tail, run_checked, server_pid, service_command
 from raftstorm.harness.systems.custom.system import ClientSystem
-
-PID_TIMEOUT_S: Final = 15
-"""How long a service may take to write its pid file after its start command has returned."""
 
 
 class ServiceSystem(ClientSystem):
@@ -25,7 +22,7 @@ class ServiceSystem(ClientSystem):
     pid_command = ""
     """Prints the main pid of a service that has no `pid_file`."""
     data_directory = ""
-    """It must be empty or missing before a run."""
+    """It must exist and be empty before a run."""
     log_file = ""
     log_command = ""
     """Keeps printing the new log lines of a service that has no `log_file`."""
@@ -54,11 +51,14 @@ class ServiceSystem(ClientSystem):
         await run_checked(node, f"write {path}", service_command(node, "replace_file", path), text.encode())
 
     async def start(self, node: Node) -> int:
+        is_first = not node.command
         node.command[:] = ["sh", "-c", self.start_command]
-        is_settled = f'[ -e {state_file(node, "service.failed")} ] || [ -n "$({service_command(node, "pid")})" ]'
-        wait = f"timeout {PID_TIMEOUT_S} sh -c {shlex.quote(f'until {is_settled}; do sleep 0.1; done')}; true"
-        launch = self._launch_command(node, f"sh -c {shlex.quote(self.start_command)} || exit; {wait}")
+        if is_first and "systemd-run" not in self.start_command:  # a transient unit does not exist yet
+            await run_checked(node, "use the service", service_command(node, "check_stop_command"))
+        launch = self._launch_command(node, f"exec {service_command(node, 'launch', self.start_command)}")
         await run_checked(node, "start the service", launch)
+        if is_first:
+            await run_checked(node, "use the service", service_command(node, "take_over", str(node.layout.client_port)))
         if (pid := await server_pid(node)) is None:
             problem = f"{self.pid_file or self.pid_command} names no running process"
             raise ServerEnded(node.name, f"{problem}\n{await log_tail(node)}")

@@ -2,6 +2,7 @@
 
 import os
 import shlex
+import signal
 import socket
 from pathlib import Path
 
@@ -54,4 +55,16 @@ class InitScript(Supervised):
     start_command = shlex.join(["env", "-i", *server_command("forking", 8000, "service"), "/srv"])
 
 
+class Unit(Supervised):
+    start_command = "systemctl start ids"
+    stop_command = os.environ.get("STOP_COMMAND", "systemctl stop ids")
+    pid_file = ""
+    pid_command = "systemctl show -P MainPID ids"
+
+
+class Fencing(Ids):
+    expected_exit_codes = (128 + signal.SIGUSR1,)
+
+
+UNIT = Unit(Fencing)
 SYSTEM, SUPERVISED, INIT_SCRIPT = Started(Ids), Supervised(Ids), InitScript(Ids)

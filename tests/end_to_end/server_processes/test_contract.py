@@ -13,12 +13,14 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from raftstorm.checkers.cluster.fault_intervals import injected_faults
 from raftstorm.harness.backends.control.ssh_keys import generate, public_text
 from raftstorm.harness.backends.docker import fuse_check
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.progress import PlainDisplay, Progress
 from raftstorm.harness.world.real import RealWorld
+from raftstorm.results.storage.store import RunFolder
 from tests.command import clean_run, command
 from tests.end_to_end.processes import finish, lines, run, start, wait
 from tests.end_to_end.server_processes import system
@@ -168,6 +170,9 @@ def test_a_supervisor_ends_a_kill_and_its_service_is_reset(machines, tmp_path, n
     code, out, err = finish(begin(tmp_path, name, service(machines, "SUPERVISED"), [("kill", 0.1, 4.9, ["n1"])], 5))
     assert code in (0, 2), out + err
     assert "A supervisor restarted n1" in out + err
+    history = RunFolder(history_file(tmp_path, name).parent).history()
+    [kill] = injected_faults(event for event in history.events if event.process == "nemesis")
+    assert kill.requested_ns < kill.release(0).earliest < kill.end.time  # the restart, and not when it was noticed
     log = history_file(tmp_path, name).parent / "nodes" / "n1" / "node.log"
     assert log.read_text() == "started with the run's settings\n" * 2
     assert machines.machines[0].run("cat /srv/settings; head -n 1 /srv/log") == "original\nearlier\n"
@@ -192,7 +197,7 @@ def test_a_jump_host_is_used_and_verified(machines, tmp_path):
     (tmp_path / "config").write_text(
         f"Host gate\nHostName 127.0.0.1\nPort {jump.ssh_port}\n"
         f"Host db\nHostName {target.address}\nProxyJump plain@gate\n"
-        f"Host *\nIdentityFile {machines.key_path}\nUserKnownHostsFile {tmp_path}/known\n"
+        f"Host *\nUser root\nIdentityFile {machines.key_path}\nUserKnownHostsFile {tmp_path}/known\n"
     )
     (tmp_path / "hosts.toml").write_text('ssh-config = "config"\nhost = [{ name = "db" }]\n')
     for key, code, message in ((jump.host_key, 0, "nothing"), (generate(), 3, f"port {jump.ssh_port} presents")):

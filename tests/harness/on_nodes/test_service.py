@@ -2,6 +2,7 @@
 
 import json
 import os
+import shutil
 import subprocess
 import sys
 import time
@@ -12,6 +13,7 @@ import pytest
 from raftstorm.harness.backends.ssh import remote_helper
 from raftstorm.harness.on_nodes import server_processes, service
 from raftstorm.harness.on_nodes.archive import script
+from tests.paths import ROOT
 
 pytestmark = [
     pytest.mark.processes,
@@ -20,6 +22,7 @@ pytestmark = [
 ]
 STATE = "base/run/state"
 DATA = Path("data")
+ASIDE = Path("data.raftstorm-run")
 
 
 @pytest.fixture
@@ -71,7 +74,7 @@ def test_a_reused_pid_is_not_the_service(stranger):
     Path("pid").write_text(str(stranger.pid))
     assert call("pid").stdout == f"{stranger.pid}\n"
     os.utime("pid", (0, time.time() - 60))
-    assert call("pid").stdout == "\n"
+    assert call("pid").stdout == ""
     release("owner")
 
 
@@ -82,8 +85,7 @@ def test_a_process_that_is_older_than_the_run_is_not_adopted(stranger):
     assert server_processes.signal_server("KILL", STATE, stranger.pid) in "RSD"
 
 
-@pytest.mark.parametrize("caller", ["owner", "other"])
-def test_data_and_files_are_reset(caller):
+def test_data_and_files_are_reset():
     Path("old.conf").write_text("theirs")
     borrow()
     for name in ("old.conf", "new.conf") * 2:
@@ -91,8 +93,7 @@ def test_data_and_files_are_reset(caller):
     assert Path("old.conf").read_text() == "ours"
     (DATA / "wal").mkdir()
     (DATA / "link").symlink_to(Path.cwd())
-    Path(STATE, "server.exits").touch()
-    assert release(caller) == []
+    assert release("owner") == []
     assert (sorted(os.listdir()), os.listdir(DATA), Path("old.conf").read_text()) == (
         ["data", "old.conf"],
         [],
@@ -111,4 +112,64 @@ def test_clean_leaves_what_was_used_after_the_run(stranger):
         release("other")
     Path("pid").unlink()
     assert len(release("other")) == 2
-    assert (DATA / "table").read_text() == Path("conf").read_text() == "theirs"
+    assert (ASIDE / "table").read_text() == Path("conf").read_text() == "theirs"
+
+
+def test_a_missing_directory_is_not_created():
+    DATA.rmdir()
+    assert "create it with `install -d" in borrow().stderr
+    assert not DATA.exists()
+
+
+def test_a_cleanup_that_has_lost_its_harness_deletes_nothing():
+    borrow()
+    (DATA / "table").write_text("theirs")
+    reader, writer = os.pipe()
+    os.close(reader)
+    helper = [sys.executable, "-c", script(remote_helper, server_processes, service)]
+    subprocess.run([*helper, "release", "base", Path("base/claim").read_text(), "owner"], stdout=writer)
+    os.close(writer)
+    [note] = release("other")
+    assert str(ASIDE.resolve()) in note
+    assert (ASIDE / "table").read_text() == "theirs"
+
+
+def test_a_file_that_the_stop_overwrites_is_saved():
+    stop = "echo saved > data/dump; kill $(cat pid)"
+    call("borrow", json.dumps({"pid_file": "pid", "stop_command": stop, "data_directory": "data"}))
+    with subprocess.Popen(["sh", "-c", "sleep 100 & echo $! > pid; echo; wait"], stdout=subprocess.PIPE) as parent:
+        parent.stdout.readline()
+        Path(STATE, "server.parent").write_text(server_processes.Process(parent.pid).identity)
+        (DATA / "dump").write_text("theirs")
+        release("other")
+    assert [(ASIDE / name).read_text() for name in ("before-stop/dump", "dump")] == ["theirs", "saved\n"]
+
+
+def test_the_record_of_release_0_10_is_cleaned_after_a_reboot():
+    shutil.copytree(ROOT / "tests/released/version_0_10_0/host", "base", dirs_exist_ok=True)
+    [state] = Path("base").glob("killed-*/state")
+    Path("redis.conf").write_text("ours")
+    (state / "original-0").write_text("theirs")
+    (DATA / "dump").write_text("theirs")
+    here = {"/var/lib/raftstorm": "base", "/var/lib/redis": DATA.resolve(), "/etc/redis": ".", "systemctl": "true"}
+    for path in (Path("base/claim"), state / "service.json"):
+        for old, new in here.items():
+            path.write_text(path.read_text().replace(old, str(new)))
+    assert len(release("other")) == 2
+    [aside] = Path().glob("data.*")
+    assert (aside / "dump").read_text() == Path("redis.conf").read_text() == "theirs"
+    assert sorted(os.listdir(aside / "data-store")) == ["4", "5"]
+
+
+@pytest.mark.parametrize(
+    ("opens", "is_elsewhere"),
+    [("3> table", True), ("3> table 4> data/wal", False), ("3< base/claim", False), ("3> a.log 2> errors", False)],
+)
+def test_open_files_show_where_the_data_is(opens, is_elsewhere, monkeypatch):
+    readlink = os.readlink  # temporary files are no evidence
+    monkeypatch.setattr(os, "readlink", lambda link: readlink(link).replace(str(Path.cwd()), "/srv"))
+    with subprocess.Popen(
+        ["sh", "-c", f"exec {opens}; echo; read _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
+    ) as server:
+        server.stdout.readline()
+        assert service.data_elsewhere([server.pid], DATA.resolve(), []) == ("/srv/table" if is_elsewhere else None)
