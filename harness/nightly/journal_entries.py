@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.machine_load import CpuUse
@@ -70,12 +71,21 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
     entry = msgspec.structs.replace(
         _entry(run, outcome, *reasons),
         failures=flatten_groups(_merge_symptoms_of_bug(groups, run.schedule, same) if run.schedule else groups),
+        faults=tuple(row["kind"] for row in verdict.get("faults", ()) if row["effective"]),
+        missing_faults=_missing_faults(verdict),
         recurred=bool(same) if run.schedule else None,
         circumstances=tuple(dict.fromkeys(circumstances)),
         figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     return separate_expected(entry, run.expectation)
+
+
+def _missing_faults(verdict: Mapping[str, Any]) -> tuple[str, ...]:
+    match [each for each in verdict["checkers"] if each.get("verdict") != Verdict.VALID]:
+        case [{"checker": FaultCoverage.name, "details": {"missing": kinds}}]:
+            return tuple(kinds)
+    return ()
 
 
 def _classify(verdict: Mapping[str, Any], starved: bool, error: str) -> Outcome:

@@ -9,7 +9,7 @@ from typing import NamedTuple
 import msgspec
 
 from raftstorm.results.analysis.failure_signature import Failure
-from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, is_conclusive
+from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, count_covered, is_conclusive
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.versions import version_label
 
@@ -20,6 +20,8 @@ class CellResult(NamedTuple):
     outcomes: Counter[Outcome]
     expected: int = 0
     """How many of the invalid runs showed only expected failures."""
+    covered: int = 0
+    """How many inconclusive runs lacked only faults that the others had."""
 
     @property
     def invalid(self) -> int:
@@ -33,7 +35,7 @@ class CellResult(NamedTuple):
     def verdict(self) -> str:
         if self.invalid:
             return "invalid" if self.invalid > self.expected else "expected"
-        return "valid" if is_conclusive(self.conclusive, self.outcomes.total()) else "unknown"
+        return "valid" if is_conclusive(self.conclusive + self.covered, self.outcomes.total()) else "unknown"
 
 
 class CellHistory(NamedTuple):
@@ -50,7 +52,7 @@ def cell_histories(results: Sequence[NightlyResult]) -> list[CellHistory]:
 
 
 def _cell_result(runs: Sequence[JournalEntry]) -> CellResult:
-    return CellResult(Counter(run.outcome for run in runs), sum(run.is_expected for run in runs))
+    return CellResult(Counter(run.outcome for run in runs), sum(run.is_expected for run in runs), count_covered(runs))
 
 
 class FailureHistory(msgspec.Struct, frozen=True, kw_only=True):

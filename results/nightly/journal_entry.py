@@ -6,7 +6,7 @@ Every summary is derived from the journals alone, so it is the same whether or n
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from enum import StrEnum
 from typing import Any, Final
 
@@ -183,6 +183,10 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
     found: SearchFinding | None = None
     survey: SurveyTable | None = None
+    faults: tuple[str, ...] = ()
+    """The kinds of fault that took effect."""
+    missing_faults: tuple[str, ...] = ()
+    """The requested kinds that did not, if the run is inconclusive for no other reason."""
 
     @property
     def simulated(self) -> bool:
@@ -278,7 +282,13 @@ def is_checked(runs: Iterable[JournalEntry]) -> bool:
 
     Replays of a short schedule are left out, because that schedule may no longer fit the cell."""
     own = [run for run in runs if run.schedule is None]
-    return is_conclusive(sum(run.has_verdict and not run.build_failed for run in own), len(own))
+    return is_conclusive(sum(run.has_verdict and not run.build_failed for run in own) + count_covered(own), len(own))
+
+
+def count_covered(runs: Sequence[JournalEntry]) -> int:
+    """Counts the runs of a cell that lacked only kinds of fault which its other runs have tested."""
+    tested = {kind for run in runs if run.has_verdict or run.missing_faults for kind in run.faults}
+    return sum(bool(run.missing_faults) and tested.issuperset(run.missing_faults) for run in runs)
 
 
 def format_counts(entries: Iterable[JournalEntry]) -> str:

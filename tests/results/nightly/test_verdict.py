@@ -5,6 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
+from msgspec.structs import replace
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import Failure, ObservedFailure
@@ -22,6 +23,8 @@ def entry(outcome: Outcome, *failures: ObservedFailure) -> JournalEntry:
 
 
 PASSED, FAILED = entry(Outcome.VALID), entry(Outcome.INVALID, STALE)
+NO_POWER = replace(entry(Outcome.UNKNOWN), faults=("kill",), missing_faults=("power",))
+NO_KILL = replace(entry(Outcome.STARVED), faults=("power",), missing_faults=("kill",))
 
 
 def result(*runs: JournalEntry, canary: tuple[JournalEntry, ...] = (FAILED,)) -> NightlyResult:
@@ -38,6 +41,8 @@ def result(*runs: JournalEntry, canary: tuple[JournalEntry, ...] = (FAILED,)) ->
             Verdict.UNKNOWN,
             ["most runs of cell a were inconclusive"],
         ),
+        (result(NO_POWER, NO_KILL), Verdict.VALID, []),
+        (result(NO_POWER, NO_POWER), Verdict.UNKNOWN, ["most runs of cell a were inconclusive"]),
         (result(PASSED, FAILED), Verdict.INVALID, []),
         (result(), Verdict.UNKNOWN, ["cell a did not run"]),
         (result(PASSED, canary=(PASSED,)), Verdict.UNKNOWN, ["the canary was not found"]),
