@@ -36,6 +36,8 @@ UNDONE: Final = "undone_ns"
 """The evidence key of the two times between which a supervisor started a server that a fault was to keep down."""
 FORCED: Final = "forced"
 """The evidence key of every graceful stop. It is true if the server outlasted its grace period, and was killed."""
+LAPSED: Final = "lapsed"
+"""The evidence key of a healing that found its fault to hold no longer, as after a reload of the firewall."""
 PRECISE_NS: Final = 200_000_000
 """A time that is known to within this is printed as one number."""
 KILLED: Final = 137
@@ -169,6 +171,13 @@ class FaultInterval:
         """True if the fault took effect or may have, whether or not it has been healed since."""
         return self.effective or self.uncertain
 
+    @property
+    def lapse(self) -> str | None:
+        """What showed that something else had ended the fault before its healing."""
+        evidence = self.ended.evidence if self.ended and self.effective else None
+        lapse = evidence.get(LAPSED) if isinstance(evidence, dict) else None
+        return lapse if isinstance(lapse, str) else None
+
     def evidence_on(self, node: str) -> Mapping[str, Any]:
         """Returns what the injection observed on a node."""
         return _node_evidence(self.begun.evidence, node) if self.begun else {}
@@ -199,6 +208,12 @@ class FaultInterval:
         """When the fault was certainly in effect on all its targets, or None if that remained uncertain."""
         return self.onset().latest if self.effective else None
 
+    @property
+    def held_until_ns(self) -> int:
+        """When the healing was requested, or after a `lapse`, when the fault was last seen to hold."""
+        last = self.begun if self.lapse else self.end
+        return NEVER_NS if last is None else last.time
+
     def to_ns(self, end_ns: int) -> int:
         """Returns when healing was confirmed, or `end_ns` if it never was."""
         return max(end_ns, self.from_ns) if self.healed is None else self.healed.time
@@ -221,6 +236,8 @@ class FaultInterval:
         if undone and node == _WHOLE_FAULT:
             moments = [self.release(end_ns, name) for name in {*undone, *self.names("targets")} if name]
             return Moment(min(moments).earliest, max(each.latest for each in moments))
+        if self.lapse:
+            return Moment(self.held_until_ns, healed_ns)
         return _narrow_by_evidence(Moment(self.end.time, max(self.end.time, healed_ns)), self.ended, node)
 
     def surely_ns(self, end_ns: int) -> tuple[int, int]:
@@ -267,8 +284,7 @@ class FaultInterval:
                 if exited.get("node") == node and exited.get("code") == KILLED:
                     onset = onset.within(exited.get("earliest"), exited.get("time"))
             if onset.earliest != onset.latest:
-                healing_ns = NEVER_NS if self.end is None else self.end.time
-                onset = onset.within(_last_served_ns(operations, node, onset.earliest, healing_ns), NEVER_NS)
+                onset = onset.within(_last_served_ns(operations, node, onset.earliest, self.held_until_ns), NEVER_NS)
         return onset
 
 

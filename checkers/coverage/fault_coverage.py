@@ -10,7 +10,7 @@ such a fault can be `ok` in the history and still not count. If a history has no
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, NamedTuple
 
@@ -53,7 +53,9 @@ class FaultCoverage:
             reasons.append(f"traffic bypassed a partition: {bypass}")
 
         details: dict[str, Any] = {"faults": table}
-        warnings = _describe_impossible(impossible_faults(nemesis))
+        if ineffective and not bypass:
+            details["missing"] = [row["kind"] for row in ineffective]
+        warnings = [*_describe_lapses(nemesis), *_describe_impossible(impossible_faults(nemesis))]
         if unfired := [event for event in nemesis if event.error == NOT_FIRED]:
             warnings.append(_describe_unfired_triggers(unfired))
         if warnings:
@@ -98,6 +100,17 @@ def _describe_impossible(impossible: Sequence[Impossible]) -> list[str]:
     for each in impossible:
         targets.setdefault((each.kind, each.obstacle), []).append(each.target)
     return [f"A {kind} fault was not possible on {', '.join(on)}: {why.text}." for (kind, why), on in targets.items()]
+
+
+def _describe_lapses(nemesis: Sequence[Event]) -> Iterator[str]:
+    for fault in injected_faults(nemesis):
+        if fault.lapse and fault.end:
+            yield (
+                f"The {fault.noun} was to last until {fault.end.time / 1e9:.1f} s, but had ended early: "
+                f"{fault.lapse}. It was last seen to hold at {fault.held_until_ns / 1e9:.1f} s."
+            )
+        elif fault.begun and _action(fault.begun) == "sustain":
+            yield f"It is unknown how long {fault.phrase} lasted ({fault.begun.error})."
 
 
 def _optional_kinds(nemesis: Sequence[Event]) -> set[str]:

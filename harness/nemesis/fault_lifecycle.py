@@ -25,6 +25,7 @@ from itertools import count
 from random import Random
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.fault_intervals import LAPSED
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.crash_points import SEMANTICS
 from raftstorm.checkers.events import EventType
@@ -132,6 +133,9 @@ class FaultLifecycle:
         """The record of the healing in progress."""
         self._last_failed_healing: Evidence | None = None
         """The evidence of the latest attempt to heal the fault, if that failed."""
+        self._should_hold = False
+        """True from the verified injection until the first attempt to heal it, which checks that it still holds."""
+        self._lapse: dict[str, str] = {}
         self.is_healing = False
         self.heal_error: str | None = None
         """The reason why the fault could not be healed."""
@@ -181,6 +185,7 @@ class FaultLifecycle:
     def postpone_healing(self, interruption: Task[None]) -> None:
         """Delays healing until this task ends, because another fault has taken one of the nodes."""
         self._healing_postponed_by.append(interruption)
+        self._should_hold = False
 
     def request_end(self) -> None:
         """Ends the fault as soon as possible. Idempotent."""
@@ -315,6 +320,7 @@ class FaultLifecycle:
             return True
         if evidence.effective:
             self._context.effective.add(self._kind.name)
+            self._should_hold = True
             entry.ok(evidence.details)
             self._note_traffic(evidence)
             if affected_traffic(evidence.details) == 0 and self._is_random:  # it is None if traffic was not counted
@@ -422,6 +428,9 @@ class FaultLifecycle:
                 evidence = await injection.end(self.fault, self._context.capabilities)
             except ControlError as error:
                 evidence = Evidence(effective=False, details={"control": str(error)}, reason=str(error))
+            if self._should_hold and evidence.lapsed:
+                self._lapse = {LAPSED: evidence.lapsed}
+            self._should_hold = False
             if evidence.effective or not self._healing_postponed_by:
                 return evidence
 
@@ -444,7 +453,7 @@ class FaultLifecycle:
         self._note_traffic(evidence)
         if evidence.effective:
             self._injection, self.heal_error = None, None
-            entry.ok(evidence.details)
+            entry.ok(evidence.details | self._lapse if self._lapse else evidence.details)
             return
         self.heal_error = evidence.reason or "it is still in force"
         if evidence.details.get("control"):  # control of a node was lost, so the outcome is indeterminate

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import cached_property
 from random import Random
 from typing import Any
@@ -50,10 +50,11 @@ class ShellFault:
         return _combine(begun, await shell.verify_active(fault, nodes, self.probe))
 
     async def end(self, fault: str, nodes: tuple[str, ...], shell: Shell) -> Evidence:
+        lapsed = (await shell.run(nodes, self.probe)).reason if self.heal else None
         ended = await shell.run(nodes, self.heal) if self.heal else Evidence(effective=True)
-        if not ended.effective or not self.probe:
-            return ended
-        return _combine(ended, await shell.verify_inactive(fault, nodes, self.probe))
+        if ended.effective and self.probe:
+            ended = _combine(ended, await shell.verify_inactive(fault, nodes, self.probe))
+        return replace(ended, lapsed=lapsed)
 
     def plan(self, variant: str, view: ClusterView, rng: Random) -> ShellInjection:
         return ShellInjection(self, choose_nodes(variant, view, rng))

@@ -136,12 +136,12 @@ class ShellResets:
                     )
                 self._incomplete.remove(fault)
                 self._silenced[fault] = []
-            dropped = {
-                name: sum(packet_counts(await run(self._nodes[name], listing))) for name in self._silenced[fault]
-            }
+            listings = {name: await run(self._nodes[name], f"{listing}; true") for name in self._silenced[fault]}
         except FaultError as error:
             return evidence({}, [str(error)])
-        return evidence({"dropped_packets": dropped}, [])
+        dropped = {name: sum(packet_counts(listings[name])) for name in listings}
+        lost = (f"{name} had lost its rules" for name in listings if not packet_counts(listings[name]))
+        return Evidence(effective=True, details={"dropped_packets": dropped}, lapsed=next(lost, None))
 
     async def verify_healed(self) -> Evidence:
         resets = [f"connections are still reset because of {fault}" for fault in self._repetitions]

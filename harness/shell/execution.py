@@ -7,7 +7,7 @@ import shlex
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from typing import Any, Final
 
-from raftstorm.checkers.cluster.fault_intervals import TOOK_EFFECT
+from raftstorm.checkers.cluster.fault_intervals import LAPSED, TOOK_EFFECT
 from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.harness.on_nodes.archive import archive
 from raftstorm.harness.plugins.node import CommandResult, Node
@@ -75,6 +75,7 @@ async def on_each(
     results = await gather(world, {node: _details_or_error(action) for node, action in actions.items()}, name=name)
     errors = {node: result for node, result in results.items() if isinstance(result, FaultError)}
     result = evidence(results | {node: error.details for node, error in errors.items()}, map(str, errors.values()))
+    result.lapsed = "; ".join(each.pop(LAPSED) for each in result.details.values() if LAPSED in each) or None
     if errors:  # a caller that rejects a success for its own reasons leaves open what was done
         result.done = {node: errors[node].done if node in errors else does for node in results}
         result.obstacles = {node: error.obstacle for node, error in errors.items() if error.obstacle}

@@ -138,7 +138,7 @@ def queue_rules(
 async def count_packets(node: Node, hook: BuiltInChain, chain: str, sources: Sequence[str]) -> dict[str, Traffic]:
     """Returns the packets that a chain has dropped or queued, given the names of its sources in the order of its rules.
 
-    Raises FaultError if the chain is gone."""
+    Raises FaultError if the chain is gone, or no packet is led through it."""
     counts = packet_counts(await run(node, f"{hook.iptables} -nvxL {chain}"))
     rules, extra = divmod(len(counts), len(sources))
     if extra or not rules:
@@ -148,7 +148,9 @@ async def count_packets(node: Node, hook: BuiltInChain, chain: str, sources: Seq
 
 
 def packet_counts(listing: str) -> list[int]:
-    """Parses the packet counters of a chain's DROP and NFQUEUE rules, in order."""
+    """Parses the packet counters of a chain's DROP and NFQUEUE rules, in order. A chain that is not in use has none."""
+    if "(0 references)" in listing:
+        return []
     rows = (line.split() for line in listing.splitlines())
     return [int(row[0]) for row in rows if len(row) > 2 and row[2] in ("DROP", "NFQUEUE")]
 

@@ -98,7 +98,7 @@ class Queueing:
                 f"{name}: the packet agent exited unexpectedly, which ended the fault: "
                 + (listing.strip().splitlines() or ["its log is empty"])[-1]
             )
-        if self._chains.of(fault) not in self._our_chains(listing):
+        if f"-j {self._chains.of(fault)}\n" not in listing:
             raise FaultError(f"{name} has lost the rules of {fault}")
         return {"agent": "runs"}
 

@@ -12,7 +12,7 @@ The evidence of cutting and of healing also counts the traffic other than probes
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from dataclasses import replace
 from typing import Any, Final, NamedTuple, Protocol
 
 from raftstorm.checkers.coverage.fault_coverage import AFFECTED, BYPASS
@@ -121,19 +121,27 @@ class ShellNetwork:
 
     async def _heal(self, fault: str, links: frozenset[Link]) -> Evidence:
         bypasses = await self._bypasses(fault, links)
+        lapsed = await self._count_final_traffic(fault, links)
         removal = await self._remove_rules(fault, links)
         rule_errors = await self._remaining_rule_errors(fault, links)
         outcomes = await self._probe(self._links_cut_only_by(links, fault), HEALED_PROBE_S)
         details: Details = {"probes": by_link(outcomes), "rules_left": rule_errors}
         if bypasses:
             details[BYPASS] = bypasses
-        return evidence(details | removal, rule_errors + unreachable_errors(outcomes))
+        return replace(evidence(details | removal, rule_errors + unreachable_errors(outcomes)), lapsed=lapsed)
+
+    async def _count_final_traffic(self, fault: str, links: frozenset[Link]) -> str | None:
+        """Returns why that is not possible, if the rules are gone."""
+        try:
+            traffic = await self._count_blocked(fault, self._sources_by_target(links))
+        except FaultError as error:
+            return f"its rules were gone ({error})"
+        self._final_traffic[fault] = affected_evidence(traffic)
+        return None
 
     async def _remove_rules(self, fault: str, links: frozenset[Link]) -> Details:
         """Returns when the rules were first removed, and how much traffic they had blocked."""
         sources = self._sources_by_target(links)
-        with suppress(FaultError):  # the rules are gone if the cut failed, or if this is not the first attempt
-            self._final_traffic[fault] = affected_evidence(await self._count_blocked(fault, sources))
         unblocks = {target: self._barrier.unblock(self._nodes[target], fault) for target in sources}
         start_ns = self._world.now()
         await gather(self._world, unblocks, name="heal")

@@ -9,7 +9,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from raftstorm.checkers.cluster.fault_intervals import FORCED, UNDONE
+from raftstorm.checkers.cluster.fault_intervals import FORCED, LAPSED, UNDONE
 from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.checkers.servers.server_exits import SUPERVISED, UNHANDLED, UNRESPONSIVE
 from raftstorm.harness.errors import ControlError, ServerEnded
@@ -196,11 +196,12 @@ class ShellProcesses(NodeCapability):
 
     async def _resume(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)
+        lapse = {} if await process_state(node, pid) == STOPPED else {LAPSED: f"the server on {node.name} was running"}
         start_ns = self._world.now()
         state = await signal(node, pid, "CONT", UNTIL_RESUMED)
         if state in (STOPPED, GONE):
             raise FaultError(f"{node.name}: process {pid} is in state {state} after SIGCONT")
-        return {"pid": pid, "state": state, **took_effect(self._world, start_ns)}
+        return {"pid": pid, "state": state, **lapse, **took_effect(self._world, start_ns)}
 
     async def _verify(self, node: Node) -> Details:
         pid = await running_pid(self._system, node)

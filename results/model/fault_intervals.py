@@ -52,7 +52,7 @@ class Fault(FaultInterval):
     @property
     def name(self) -> str:
         """A short label such as "#3 partition isolate-leader n2"."""
-        doubt = "(never confirmed)" if self.uncertain else ""
+        doubt = "(never confirmed)" if self.uncertain else "(ended early)" if self.lapse else ""
         return shorten(" ".join(filter(None, (self.label, self.kind, self.variant, self.targets, doubt))), 400)
 
     def certain_period(self, end_ns: int) -> tuple[int, int]:

@@ -51,7 +51,7 @@ def _isolation_from(nodes: Sequence[str], node: str, time: int, faults: Sequence
     if not _is_isolated(node, time, partitions, nodes):
         return None
     by_begin = {fault.from_ns: fault for fault in partitions}
-    ends = {fault.end.time for fault in partitions if fault.end is not None}
+    ends = {fault.held_until_ns for fault in partitions}
     since = time
     for change in sorted((moment for moment in {*by_begin, *ends} if moment <= time), reverse=True):
         if not _is_isolated(node, change, partitions, nodes):
@@ -63,7 +63,7 @@ def _isolation_from(nodes: Sequence[str], node: str, time: int, faults: Sequence
 
 def in_force(fault: Fault, time: int) -> bool:
     """Returns True if the time lies between a fault's earliest effect and the start of its removal."""
-    return fault.effective and fault.from_ns <= time and (fault.end is None or time < fault.end.time)
+    return fault.effective and fault.from_ns <= time < fault.held_until_ns
 
 
 def cut_links(faults: Sequence[Fault], time: int) -> set[str]:

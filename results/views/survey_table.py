@@ -59,10 +59,10 @@ class CellResult(msgspec.Struct):
             return Shown(f"{noun} {', '.join(map(str, self.failures))}", "failed")
         if self.is_expected:
             return Shown("expected failure", "stopped")
-        if not self.tried:
+        if not self.tried or self.had_no_effect:
             return Shown("not tried", "soft")
         if self.writes_stopped_s is None:
-            return Shown("no effect" if self.had_no_effect else "cut short", "soft")
+            return Shown("cut short", "soft")
         mark = "" if self.run_passed else "*"
         if self.writes_stopped_s < NOTICEABLE_S:
             return Shown(f"no gap{mark}", "served" if self.run_passed else "")

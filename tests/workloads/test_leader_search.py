@@ -143,5 +143,5 @@ def test_conflicts_neither_drive_clients_away_nor_make_rejections_count():
 
 
 def test_requests_to_a_dead_follower_do_not_lower_the_availability():
-    run = Run(lambda node, seconds, f: Definite("down") if node == "n2" else unless(node == "n1"), processes=3)
+    run = Run(lambda node, seconds, f: Definite("down") if node == "n2" else unless(node == "n1"), processes=6)
     assert (run.share("n2", 1, 9) > 0, run.availability["share"]) == (True, 1)

@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 from docker import DockerClient
 
+from raftstorm.checkers.cluster.fault_intervals import LAPSED
 from raftstorm.checkers.fault_outcomes import Done
 from raftstorm.harness.backends.docker.engine import engine_errors
 from raftstorm.harness.errors import BadInput, CannotRun
@@ -137,11 +138,12 @@ class ContainerLimits(NodeCapability):
         return {"quota_us": now.quota_us, "throttled": now.throttled - before.throttled}
 
     async def _unlimit_cpu(self, node: Node) -> Details:
+        lapse = {} if (await read_cgroup(node)).quota_us else {LAPSED: f"{node.name} had no CPU limit"}
         await self._set(node, cpu_quota=NO_LIMIT)
         now = await read_cgroup(node)
         if now.quota_us is not None:
             raise FaultError(f"{node.name}: it still has only {now.quota_us} us of each {PERIOD_US}")
-        return {"quota_us": None, "throttled": now.throttled}
+        return {"quota_us": None, "throttled": now.throttled, **lapse}
 
     async def _limit_memory(self, node: Node) -> Details:
         found: dict[str, Any] = await gather(

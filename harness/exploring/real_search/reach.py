@@ -343,7 +343,8 @@ def _played(
     """Yields the episodes that began. The run may have ended before the last ones."""
     remaining = iter(planned)  # the script has them in this order, without those that did not fit
     # The retries of the fault f3 have the ids f3.2, f3.3 and so on. An idle fault has met no traffic.
-    effective = {fault.id.partition(".")[0]: fault for fault in faults if fault.effective and not fault.is_idle}
+    held = (fault for fault in faults if fault.effective and not (fault.is_idle or fault.lapse))
+    effective = {fault.id.partition(".")[0]: fault for fault in held}
     scripted = faults_by_episode(script)
     for (name, fault_ids), period in zip(scripted, _periods(scripted, faults, throughput.main), strict=False):
         episode = next(episode for episode in remaining if episode.name == name)

@@ -35,6 +35,8 @@ class Evidence:
     """What an ineffective injection did nevertheless, by node. With None, it may have done anything to its targets."""
     obstacles: dict[str, Obstacle] = field(default_factory=dict)
     """The nodes or links on which it cannot work."""
+    lapsed: str | None = field(default=None, compare=False)
+    """Of a healing: what showed that the fault had already stopped holding."""
 
     @staticmethod
     def refused(reason: str) -> Evidence:

@@ -68,6 +68,27 @@ def test_cut_affects_only_its_links(links: partition_shapes.Links) -> None:
     do(site, work)
 
 
+@pytest.mark.parametrize("is_undone", [False, True])
+def test_healing_notices_that_a_fault_no_longer_held(is_undone) -> None:
+    site = Site()
+
+    async def work(capabilities: Capabilities) -> None:
+        await network(capabilities).cut("f1", ISOLATED)
+        await processes(capabilities).pause(["n1"])
+        if is_undone:
+            site.machines["n1"].chains["raftstorm-f1"].clear()
+            site.machines["n1"].state = "S"
+        for healed in (await processes(capabilities).resume(["n1"]), await network(capabilities).heal("f1")):
+            assert (healed.effective, "n1" in str(healed.lapsed)) == (True, is_undone)
+
+    do(site, work)
+
+
+def test_a_chain_without_a_jump_drops_nothing() -> None:
+    listing = "Chain raftstorm-f1 ({} references)\n 7 420 DROP all\n"
+    assert [packet_counts(listing.format(jumps)) for jumps in (1, 0)] == [[7], []]
+
+
 def test_cuts_add_up_and_are_healed_one_by_one() -> None:
     site = Site()
 
@@ -188,7 +209,7 @@ def test_pause_and_resume() -> None:
         assert paused.details == {"n2": {"pid": 100, "state": "T", **AT_ONCE}}
         assert failed_with(await processes(capabilities).verify_healed(), "n2: process 100 is in state T")
         resumed = await processes(capabilities).resume(["n2"])
-        assert resumed.details == {"n2": {"pid": 100, "state": "S", "took_effect_ns": [4_000_000, 6_000_000]}}
+        assert resumed.details == {"n2": {"pid": 100, "state": "S", "took_effect_ns": [6_000_000, 8_000_000]}}
         assert (await processes(capabilities).verify_healed()).effective
 
     do(site, work)
