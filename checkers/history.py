@@ -7,13 +7,16 @@ import contextlib
 import gc
 import io
 import struct
+from collections import deque
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
-from itertools import islice
-from typing import TYPE_CHECKING, Any, Final, NamedTuple
+from itertools import compress, islice, repeat
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any, BinaryIO, Final, NamedTuple
 
 import msgspec
+from msgspec.structs import force_setattr
 
 from raftstorm.checkers.errors import HistoryError, describe_validation_error
 from raftstorm.checkers.events import NEMESIS, Event, EventType
@@ -120,6 +123,18 @@ class History:
         by_index = {event.index: event for event in replacements}
         return replace(self, events=[by_index.get(event.index, event) for event in self.events]) if by_index else self
 
+    def restricted(self, is_selected: Callable[[Operation], bool]) -> History:
+        """Returns the selected operations and the nemesis's events. Event indexes do not change."""
+        selected = [*map(is_selected, self.operations)]
+        events = [event for event in self.events if event.process == NEMESIS]
+        for op in compress(self.operations, selected):
+            events += (op.invoke,) if op.completion is None else (op.invoke, op.completion)
+        events.sort(key=attrgetter("index"))
+        history = replace(self, events=events)
+        if isinstance(self.operations, Table) and len(events) >= LONG:
+            vars(history)["operations"] = self.operations.where(selected)  # shares them, instead of pairing again
+        return history
+
     def line_of(self, index: int) -> int:
         """Returns an event's line number, counted from 1."""
         return self.lines[index] if self.lines else index + 1
@@ -192,6 +207,25 @@ def decode(data: bytes) -> History:
         events, lines = _decode_by_line(data[:end])
     reject_null_padding(events, lines)
     return History(events, cut=cut, lines=lines)
+
+
+def read_whole(file: BinaryIO) -> History:
+    """Like `decode`, for a caller that needs every event. Equal names are shared, which halves their memory."""
+    events: list[Event] = []
+    shared: dict[object, object] = {}
+    with contextlib.suppress(msgspec.MsgspecError, UnicodeDecodeError, RecursionError):
+        while lines := file.readlines(LARGE_BYTES // 32):
+            chunk = [*map(_decoder.decode, lines)]
+            for name in ("process", "f", "key", "node", "error", "session", "read"):
+                values = [*map(attrgetter(name), chunk)]
+                deque(map(force_setattr, chunk, repeat(name), map(shared.setdefault, values, values)), maxlen=0)
+            events += chunk
+        if all(event.index == position for position, event in enumerate(events)):
+            reject_null_padding(events, ())
+            return History(events)
+    events.clear()
+    file.seek(0)
+    return decode(file.read())  # which tolerates or explains what is unusual about the file
 
 
 def _decode_bulk(data: bytes, end: int) -> Sequence[Event] | None:

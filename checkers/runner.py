@@ -31,6 +31,7 @@ def run_checker(
         result = _unknown(checker, "the checker ran out of time")
     except MemoryError:
         result = _unknown(checker, "the checker ran out of memory")
+        result.details["out_of_memory"] = True
     except Exception as error:
         package = type(checker).__module__.partition(".")[0]
         result = _unknown(checker, f"the checker itself failed: {describe_exception(error, [package])}")

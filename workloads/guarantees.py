@@ -88,7 +88,7 @@ class WithoutReads(CheckerWrapper):
 
 def without_reads(history: History) -> History:
     """Returns the history without its reads. Event indexes do not change."""
-    return replace(history, events=[event for event in history.events if event.f != "read"])
+    return history.restricted(lambda op: op.f != "read")
 
 
 def final_readers(nodes: Sequence[str], mode: str) -> int:

@@ -127,6 +127,7 @@ def key_name(prefix: str, number: int, first: int = 0) -> str:
     return f"{prefix}{first + number}"
 
 
+@lru_cache(maxsize=4096)
 def is_key(prefix: str, key: str | None) -> bool:
     """Returns whether the key consists of this prefix and a number."""
     return key is not None and re.fullmatch(f"{re.escape(prefix)}[0-9]+", key) is not None

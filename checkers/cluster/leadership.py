@@ -7,6 +7,7 @@ without any fault, it has shards that we know nothing about, and no node is call
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property
@@ -77,7 +78,8 @@ class ReplicationGroup:
 
     def leading_after(self, time: int = -1) -> Iterator[NodeState]:
         """Yields the records after a time in which a member reported being the leader."""
-        return (state for state in self.states if state.time > time and state.role == LEADER)
+        later = range(bisect_right(self.states, time, key=attrgetter("time")), len(self.states))
+        return (state for state in map(self.states.__getitem__, later) if state.role == LEADER)
 
     def claims_at(self, time: int) -> list[NodeState]:
         """Returns the latest poll of each node that reported being the leader in it, unless that poll is too old."""

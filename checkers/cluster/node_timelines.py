@@ -8,7 +8,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from functools import cached_property
+from functools import cached_property, lru_cache
 from heapq import merge
 from itertools import accumulate
 from operator import itemgetter
@@ -122,6 +122,13 @@ class NodeTimeline:
         stop = bisect_right(self._times, end)
         return self.states[first : stop if self.is_traced else stop + 1]
 
+    @cached_property
+    def by_term(self) -> Mapping[int, Sequence[NodeState]]:
+        found: dict[int, list[NodeState]] = {}
+        for state in self.states:
+            found.setdefault(state.term, []).append(state)
+        return found
+
     @property
     def is_traced(self) -> bool:
         """True if every change was recorded, rather than sampled."""
@@ -213,7 +220,6 @@ def _parse_state(
     term, role = _integer(record.get("term", 0)), record.get("role")
     if term is None or not isinstance(role, str):
         return None
-    commit, applied, last_index = (_integer(record.get(name)) or 0 for name in ("commit", "applied", "last_index"))
     has_stable_voters = isinstance(record.get("voters"), list) and not record.get("outgoing")
     return NodeState(
         time=time,
@@ -225,16 +231,21 @@ def _parse_state(
         role=role,
         leader=node if role == LEADER else _name(record.get("leader")),
         vote=_name(record.get("vote")),
-        commit=commit,
-        applied=applied,
-        last_index=last_index,
+        commit=_integer(record.get("commit")) or 0,
+        applied=_integer(record.get("applied")) or 0,
+        last_index=_integer(record.get("last_index")) or 0,
         last_term=_integer(record.get("last_term")),
         durable=_integer(record.get("durable_index")),
-        voters=frozenset(filter(None, map(_name, record["voters"]))) if has_stable_voters else None,
+        voters=_shared_set(*map(_name, record["voters"])) if has_stable_voters else None,
         hash=_name(record.get("hash")),
         unconfirmed=_integer(reads.get("nothing")) if isinstance(reads := record.get("reads"), dict) else None,
         offset_ns=offset_ns,
     )
+
+
+@lru_cache(maxsize=64)
+def _shared_set(*names: str | None) -> frozenset[str]:
+    return frozenset(filter(None, names))
 
 
 def _integer(value: Any) -> int | None:

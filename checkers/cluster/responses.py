@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Iterable
 from enum import Enum, auto
+from functools import lru_cache
 from statistics import median
 from typing import Final
 
@@ -38,6 +39,10 @@ class ResponseClass(Enum):
     FAILED = auto()
 
 
+_ANSWERS: Final = (ResponseClass.TOOK_EFFECT, ResponseClass.REJECTED)
+
+
+@lru_cache(maxsize=256)
 def error_code(error: str | None) -> str:
     return (error or "").partition(":")[0]
 
@@ -54,7 +59,7 @@ def classify(completion: Event | None) -> ResponseClass:
 
 
 def is_answer(completion: Event | None) -> bool:
-    return classify(completion) in (ResponseClass.TOOK_EFFECT, ResponseClass.REJECTED)
+    return classify(completion) in _ANSWERS
 
 
 def is_served(op: Operation) -> bool:

@@ -20,7 +20,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import lru_cache
+from functools import lru_cache, partial
 from math import inf
 from typing import Any, Final, NamedTuple
 
@@ -78,12 +78,15 @@ class Kind(NamedTuple):
         return self.read_only or self.name in REMOVALS
 
 
+_shared_kind = lru_cache(maxsize=256)(Kind)  # quicker than creating one for each operation
+
+
 def kind_of(workload: str, f: str, value: Any, read: str | None) -> Kind:
     read_only = is_read_only(f, value, read)
     if f == "txn":
         read_only = all(step[0] in ("r", *CONDITIONS) for step in value or ())
         return Kind(workload, "read-only transaction" if read_only else "writing transaction", read_only)
-    return Kind(workload, "delete" if f == "write" and value is None else f, read_only)
+    return _shared_kind(workload, "delete" if f == "write" and value is None else f, read_only)
 
 
 class Service(NamedTuple):
@@ -107,7 +110,10 @@ def _used_services(node: str | None, kind: Kind, key: Key, shown_keys: tuple[Key
     return services
 
 
-@dataclass
+_empty_counter = partial(Counter.__new__, Counter)  # skips Counter.__init__, which is slow
+
+
+@dataclass(slots=True)
 class Silence:
     """An unbroken series of failed requests or polls. It is timed from `since_ns` to when the last one was sent."""
 
@@ -116,9 +122,9 @@ class Silence:
     first_failed_ns: int
     """This precedes `since_ns` if a fault has restarted the timing."""
     last_served_ns: int = 0
-    errors: Counter[str] = field(default_factory=Counter)
+    errors: Counter[str] = field(default_factory=_empty_counter)
     """The errors of the requests since `since_ns`. It is empty if only polls failed."""
-    ruled_out: Counter[str | None] = field(default_factory=Counter)
+    ruled_out: Counter[str | None] = field(default_factory=_empty_counter)
     """How many of those requests have shown each node not to provide the service."""
 
     @property
@@ -187,7 +193,7 @@ class Silences:
             return service in self._worked
         # A former primary may reject writes, so only what all nodes of a role served is required of each.
         peers = [node for node in self._nodes if self._roles[node] == self._roles[service.node]]
-        return all(Service(node, service.kind) in self._worked for node in peers)
+        return all((node, service.kind, None) in self._worked for node in peers)
 
     def _is_full(self, update: Service) -> bool:
         """Returns whether the updates of a key fail with an error that needs no fault."""
@@ -365,7 +371,8 @@ class Silences:
         if event.time < self._first_fault_ns and kind.workload in self._terms.built_in:
             self._must_take_effect.add(kind)
         if not kind.read_only:
-            self._full_keys.pop(Service(kind=kind, key=event.key), None)
+            if self._full_keys:
+                self._full_keys.pop(Service(kind=kind, key=event.key), None)
             for key in written_keys(event):
                 self._first_written_ns.setdefault(key, invoke.time)
 
@@ -415,7 +422,8 @@ class Silences:
         if invoke.time >= silence.since_ns:
             silence.until_ns = max(silence.until_ns, invoke.time)
             silence.errors[event.error or ("mismatch" if event.type is EventType.OK else "no response")] += 1
-            silence.ruled_out.update(ruled_out)
+            for node in ruled_out:
+                silence.ruled_out[node] = silence.ruled_out.get(node, 0) + 1  # a miss would call Python code
 
     def _end_silences(self, services: Sequence[Service], sent_ns: int) -> None:
         for service in services:

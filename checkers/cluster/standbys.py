@@ -9,6 +9,7 @@ from __future__ import annotations
 import re
 from collections import defaultdict
 from collections.abc import Hashable, Mapping
+from functools import lru_cache
 from typing import Final
 
 from raftstorm.checkers.cluster.node_timelines import LEADER, UNAVAILABLE
@@ -18,6 +19,7 @@ from raftstorm.checkers.events import Event, EventType
 _WORD: Final = re.compile(r"\w+")
 
 
+@lru_cache(maxsize=256)
 def error_template(error: str | None) -> str:
     """Returns an error without its words that have digits, such as keys, addresses and ids."""
     return " ".join(filter(str.isalpha, _WORD.findall(error or "")))

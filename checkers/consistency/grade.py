@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, OutOfTime, Recording
@@ -62,11 +62,9 @@ def grade(history: History, mode: str | None, initial: Any, restarts: Sequence[i
 
 def filter_reads(history: History, mode: str | None) -> History:
     """Returns the history with only the reads of this mode. Event indexes do not change."""
-    others = {op.invoked for op in history.operations if op.f in READS and op.invoke.read != mode}
-    if not others:
+    if all(op.f not in READS or op.invoke.read == mode for op in history.operations):
         return history
-    others |= {op.completion.index for op in history.operations if op.invoked in others and op.completion is not None}
-    return replace(history, events=[event for event in history.events if event.index not in others])
+    return history.restricted(lambda op: op.f not in READS or op.invoke.read == mode)
 
 
 def _normalize_initial(all_steps: Sequence[Step], initial: bytes) -> Sequence[Step]:
@@ -74,7 +72,7 @@ def _normalize_initial(all_steps: Sequence[Step], initial: bytes) -> Sequence[St
     if initial == INITIAL:
         return all_steps
     new = {initial: INITIAL, INITIAL: _NULL}
-    return [replace(s, reads=_new(s.reads, new), writes=_new(s.writes, new)) for s in all_steps]
+    return [Step(s.operation, _new(s.reads, new), _new(s.writes, new), s.session) for s in all_steps]
 
 
 def _new(value: bytes | None, new: Mapping[bytes, bytes]) -> bytes | None:
@@ -124,7 +122,7 @@ def _check_prerequisites(reads_from: ReadsFrom, history: History, initial: Any, 
     if reads_from.invented:
         read = reads_from.steps[reads_from.invented[0]].operation
         return LevelResult(False, "a value that was never written", [invented_value(read)])
-    writes = replace(history, events=[event for event in history.events if event.f not in READS])
+    writes = history.restricted(lambda op: op.f not in READS)
     finding = _linearizable(writes, initial, budget)
     if finding.holds is None:
         return LevelResult(None, f"whether the writes are linearizable is not known: {finding.how}")

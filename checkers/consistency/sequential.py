@@ -11,8 +11,9 @@ If none succeeds, the level is unknown.
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import replace
 from typing import Final
+
+from msgspec.structs import replace
 
 from raftstorm.checkers.checker import Budget, OutOfTime
 from raftstorm.checkers.consistency.levels import LevelResult

@@ -13,7 +13,7 @@ from __future__ import annotations
 
 from bisect import bisect_left
 from collections.abc import Iterable, Iterator, Mapping, Sequence, Set
-from itertools import islice
+from functools import cached_property
 from math import inf
 from operator import attrgetter
 from statistics import median
@@ -22,6 +22,7 @@ from typing import Any, Final, NamedTuple
 from raftstorm.checkers.cluster.fault_intervals import NEVER_NS, FaultInterval
 from raftstorm.checkers.cluster.leadership import MAX_POLL_AGE_NS, ReplicationGroup
 from raftstorm.checkers.cluster.node_timelines import NodeState, timelines_from_statuses
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, polls_by_group, was_in_demand
 from raftstorm.checkers.cluster.responses import is_write, served_writes
@@ -89,7 +90,14 @@ class _Outage(NamedTuple):
     confirmed_ns: int
     already_active: Sequence[FaultInterval]
     """The earlier faults of this sort that had not been healed by `start_ns`."""
-    later: Sequence[FaultInterval]
+    position: int
+    disruptive: PeriodIndex[tuple[int, FaultInterval]]
+    """All faults of this sort, with their positions."""
+
+    def later(self, until_ns: float) -> list[FaultInterval]:
+        """Returns the following faults of this sort that began before this time."""
+        overlapping = self.disruptive.overlapping(self.fault.requested_ns, until_ns - 1)
+        return [fault for position, fault in overlapping if position > self.position]
 
     @property
     def all_active(self) -> list[FaultInterval]:
@@ -102,12 +110,15 @@ class _Outage(NamedTuple):
 
 def _outages(faults: Sequence[FaultInterval]) -> Iterator[_Outage]:
     disruptive = [fault for fault in faults if _stopped_nodes(fault) or _cut_links(fault) or fault.effects & OPAQUE]
+    by_time = PeriodIndex(enumerate(disruptive), lambda each: (each[1].from_ns, each[1].until_ns))
     for index, fault in enumerate(disruptive):
-        if fault.confirmed_ns is not None:
+        if fault.begun is not None and fault.confirmed_ns is not None:
             is_deferred = any(fault.details.get(parameter) for parameter in DEFERRED)
             start_ns = fault.confirmed_ns if is_deferred else fault.from_ns
-            already_active = [earlier for earlier in disruptive[:index] if earlier.until_ns > start_ns]
-            yield _Outage(fault, start_ns, fault.confirmed_ns, already_active, later=disruptive[index + 1 :])
+            already_active = [
+                each for position, each in by_time.overlapping(start_ns + 1, fault.begun.time) if position < index
+            ]
+            yield _Outage(fault, start_ns, fault.confirmed_ns, already_active, index, by_time)
 
 
 def _groups(operations: Sequence[Operation], statuses: Sequence[Status], first_fault_ns: int) -> Iterator[_Group]:
@@ -138,8 +149,11 @@ class _Group:
         self._all_tiers = [self._replicas, *supporting_tiers]
         self._last_poll_ns: int = polls[-1]["time"] if polls else 0
         self._writes = writes
-        self._served_writes = served_writes(writes)
         self._last_write_ns = max((write.invoke.time for write in writes), default=0)
+
+    @cached_property
+    def _served_writes(self) -> list[Operation]:
+        return served_writes(self._writes)
 
     def measure_failover(self, outage: _Outage, load_pauses: Sequence[Period]) -> dict[str, Any] | None:
         """Returns None if the outage caused no failover, or if clients were not sending the writes to measure it."""
@@ -178,7 +192,7 @@ class _Group:
                 return None
             if self._can_elect(outage, None):
                 ends_ns = [fault.release(NEVER_NS).earliest for fault in outage.all_active]
-                until_ns = min(self._last_poll_ns, *ends_ns, *(fault.from_ns for fault in outage.later))
+                until_ns = min(self._last_poll_ns, *ends_ns, *(fault.from_ns for fault in outage.later(min(ends_ns))))
                 vacancies.append(Vacancy((until_ns - outage.confirmed_ns) / NS, leader.node, self._leaders.name))
         return max(vacancies, default=None)
 
@@ -192,7 +206,7 @@ class _Group:
         """Returns when another node first replaced the `old` leader. A system without terms always reports term 0."""
         for new in self._leaders.leading_after(start_ns - 1):
             if new.node != old.node and new.term >= old.term:
-                states = self._leaders.timelines[new.node].states
+                states = self._leaders.timelines[new.node].within(start_ns, new.time)
                 in_old_term_ns = [state.time for state in states if state.time < new.time and state.term <= old.term]
                 return Election(max([start_ns, *in_old_term_ns]), new.time)
         return None
@@ -210,7 +224,9 @@ class _Group:
     def _stays_leader(self, leader: str, outage: _Outage, election: Election | None) -> bool:
         """Returns True if the leader was not replaced during the outage, and still led after it."""
         healed_ns = outage.fault.until_ns
-        next_outages_ns = [fault.from_ns for fault in outage.later if fault.from_ns > healed_ns]
+        next_outages_ns = [
+            fault.from_ns for fault in outage.later(healed_ns + MAX_POLL_AGE_NS) if fault.from_ns > healed_ns
+        ]
         # Look at who leads soon after the healing, but no later than the last poll or the start of the next outage.
         settled_ns = min(healed_ns + MAX_POLL_AGE_NS, self._last_poll_ns, *next_outages_ns)
         if election is not None and election.seen_ns <= settled_ns:
@@ -221,7 +237,7 @@ class _Group:
     def _first_write_ns(self, outage: _Outage, election: Election, old_leader: str) -> int | None:
         """Returns when the first write succeeded after the election. An isolated old leader's writes do not count."""
         first = bisect_left(self._served_writes, election.after_ns, key=attrgetter("done_ns"))
-        for write in islice(self._served_writes, first, None):
+        for write in map(self._served_writes.__getitem__, range(first, len(self._served_writes))):
             if write.invoke.time > outage.confirmed_ns and write.node != old_leader:
                 return write.done_ns
         return None
@@ -234,7 +250,7 @@ def _row(group: str, outage: _Outage, leader: str, first_write_ns: int | None) -
         "leader": leader,
         "began_s": round(outage.start_ns / NS, 3),
         "failover_ms": None if first_write_ns is None else round((first_write_ns - outage.start_ns) / 1e6, 1),
-        "meanwhile": [fault.id for fault in outage.later if first_write_ns is None or fault.from_ns < first_write_ns],
+        "meanwhile": [fault.id for fault in outage.later(first_write_ns or inf)],
     }
     if group != _UNSHARDED:
         row["group"] = group

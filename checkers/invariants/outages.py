@@ -85,18 +85,23 @@ def served_row(
     """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap.
 
     Probes are no part of the load, and only show how long an outage of the load went on."""
-    gap = longest_gap(list(_without_needless_probes(operations)), pauses, of_writes=name == WRITES)
-    operations = [op for op in operations if not op.invoke.probe]
-    done = np.array([op.done_ns for op in operations], dtype=np.int64)
-    served = np.array([is_served(op) for op in operations], dtype=bool)
+    called, done = _times(operations)
+    served = np.fromiter(map(is_served, operations), bool)
+    is_load = np.array([not op.invoke.probe for op in operations], dtype=bool)
+    needed = _without_needless_probes(done, served, is_load)
+    responses = done[needed][served[needed]]
+    if name == WRITES:
+        _, responses = _times(served_writes(map(operations.__getitem__, needed.tolist())))
+    gap = _longest_gap(called[needed], done[needed], responses, pauses)
+    done, served = done[is_load], served[is_load]
     buckets = end_ns // (width * NS) + 1
     ended = np.bincount(done // (width * NS), minlength=buckets)
     good = np.bincount(done[served] // (width * NS), minlength=buckets)
     return {
         "name": name,
-        "operations": len(operations),
+        "operations": len(done),
         "served": int(served.sum()),
-        "share": round(float(served.mean()), 5) if len(operations) else None,
+        "share": round(float(served.mean()), 5) if len(done) else None,
         "longest_gap_s": round(gap.length / NS, 3),
         "longest_gap_from_s": round(gap.begin / NS, 3),
         "shares": [
@@ -105,18 +110,29 @@ def served_row(
     }
 
 
-def _without_needless_probes(operations: Sequence[Operation]) -> Iterator[Operation]:
-    is_failing = False
-    for op in sorted(operations, key=attrgetter("done_ns")):
-        if is_failing or not op.invoke.probe:
-            is_failing = not is_served(op)
-            yield op
+def _times(operations: Sequence[Operation]) -> tuple[Times, Times]:
+    """Returns when each operation was invoked, and when it was done."""
+    called = np.array([op.invoke.time for op in operations], dtype=np.int64)
+    return called, np.array([(op.completion or op.invoke).time for op in operations], dtype=np.int64)
+
+
+def _without_needless_probes(done: Times, served: NDArray[np.bool_], is_load: NDArray[np.bool_]) -> Times:
+    """Returns the positions of the load, and of the probes that follow a failure of the load, up to one that works."""
+    order = np.argsort(done, kind="stable")
+    latest_load, latest_served = (
+        np.maximum.accumulate(mask[order] * np.arange(1, len(done) + 1)) for mask in (is_load, served)
+    )
+    was_failing = np.append(False, latest_load > latest_served)[:-1]
+    needed: Times = order[is_load[order] | was_failing]
+    return needed
 
 
 def idle_periods(operations: Sequence[Operation]) -> list[Gap]:
     """Returns when no request was in flight for much longer than the rate explains, as while the cluster heals."""
-    called = np.sort(np.array([op.invoke.time for op in operations], dtype=np.int64))
-    done = np.sort(np.array([op.done_ns for op in operations], dtype=np.int64))
+    return _idle_periods(*map(np.sort, _times(operations)))
+
+
+def _idle_periods(called: Times, done: Times) -> list[Gap]:
     usual_ns = np.quantile(np.diff(called), 0.9, method="lower") if len(called) > 1 else 0
     # If the k-th completion precedes the next invocation, no request is in flight between the two.
     idle = np.flatnonzero(called[1:] - done[:-1] > max(IDLE_NS, IDLE_FACTOR * usual_ns))
@@ -127,20 +143,29 @@ def longest_gap(operations: Sequence[Operation], pauses: Sequence[Gap] = (), *, 
     """Returns the longest outage. It is shortened by the `pauses` of the load, in which nobody could be served.
 
     A rejection does not end an outage `of_writes`."""
-    if not operations:
+    _, served = _times(served_writes(operations) if of_writes else [*filter(is_served, operations)])
+    return _longest_gap(*_times(operations), served, pauses)
+
+
+def _longest_gap(called: Times, done: Times, served: Times, pauses: Sequence[Gap]) -> Gap:
+    if not len(called):
         return Gap(0, 0)
-    called = np.sort(np.array([op.invoke.time for op in operations], dtype=np.int64))
-    done = np.sort(np.array([op.done_ns for op in operations], dtype=np.int64))
-    responses = served_writes(operations) if of_writes else filter(is_served, operations)
-    served = np.sort(np.array([op.done_ns for op in responses], dtype=np.int64))
-    idle = [gap.begin for gap in idle_periods(operations) if np.any((gap.end <= served) & (served < gap.end + IDLE_NS))]
+    called, done, served = np.sort(called), np.sort(done), np.sort(served)
+    idle = [
+        begin
+        for begin, end in _idle_periods(called, done)
+        if served.searchsorted(end) < served.searchsorted(end + IDLE_NS)
+    ]
     breaks = np.sort(np.append(served, np.array(idle, dtype=np.int64)))
     begins = np.concatenate([called[:1], breaks])
     ends = np.concatenate([breaks, done[-1:]])
     waiting = np.searchsorted(called, begins, "right") > np.searchsorted(done, begins, "right")
     next_call = np.append(called, done[-1])[np.searchsorted(called, begins, "right")]
     begins = np.minimum(np.where(waiting, begins, next_call), ends)
-    paused = sum(np.clip(np.minimum(ends, pause.end) - np.maximum(begins, pause.begin), 0, None) for pause in pauses)
+    paused = np.zeros_like(ends)
+    for pause in pauses:
+        near = slice(ends.searchsorted(pause.begin), begins.searchsorted(pause.end))
+        paused[near] += np.minimum(ends[near], pause.end) - np.maximum(begins[near], pause.begin)
     ends = ends - paused
     longest = int(np.argmax(ends - begins))
     return Gap(int(begins[longest]), int(ends[longest]))

@@ -19,6 +19,7 @@ import numpy as np
 from numpy.typing import ArrayLike
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, NEVER_NS, FaultInterval, injected_faults
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.responses import is_served, is_write, served_writes
 from raftstorm.checkers.events import LOAD, Event, EventType
 from raftstorm.checkers.history import Operation
@@ -74,8 +75,9 @@ class Recovery:
         self, operations: Sequence[Operation], nemesis: Sequence[Event], faults: Sequence[FaultInterval] = ()
     ) -> None:
         self.faults = faults or injected_faults(nemesis)
+        self._by_time = PeriodIndex(self.faults, attrgetter("from_ns", "until_ns"))
         self.pauses = load_pauses(nemesis)
-        self._periods_without_load = [*self.pauses, *idle_periods(operations)]
+        self._periods_without_load = PeriodIndex(sorted([*self.pauses, *idle_periods(operations)]), lambda each: each)
         self.last_request_ns = max((op.invoke.time for op in operations), default=0)
         self.last_write_ns = max((op.invoke.time for op in operations if is_write(op)), default=0)
 
@@ -114,8 +116,8 @@ class Recovery:
         response_delay_ns = self._responses.delay_after(healed)
         write_delay_ns = self._write_responses.delay_after(healed)
         recovered_ns = healed.time + max(response_delay_ns or 0, write_delay_ns or 0)
-        meanwhile = [each.id for each in self.faults if each.from_ns <= recovered_ns and each.until_ns > healed.time]
-        if any_overlaps(self._periods_without_load, healed.time, recovered_ns):
+        meanwhile = [each.id for each in self._by_time.overlapping(healed.time + 1, recovered_ns)]
+        if self._was_paused(healed.time, recovered_ns):
             meanwhile.append(PAUSED_LOAD)
         return {
             "fault": fault.id,
@@ -127,6 +129,9 @@ class Recovery:
             "meanwhile": meanwhile,
         }
 
+    def _was_paused(self, begin_ns: int, end_ns: int) -> bool:
+        return any(self._periods_without_load.overlapping(begin_ns + 1, end_ns - 1))
+
     def _delay_until_normal(self, healed: Event) -> int | None:
         if not self.normal:
             return None
@@ -137,7 +142,7 @@ class Recovery:
     def _ms_unless_paused(self, healed: Event, delay_ns: int | None) -> float | None:
         if delay_ns is None:
             return None
-        was_paused = delay_ns != 0 and any_overlaps(self._periods_without_load, healed.time, healed.time + delay_ns)
+        was_paused = delay_ns != 0 and self._was_paused(healed.time, healed.time + delay_ns)
         return None if was_paused else round(delay_ns / 1e6, 1)
 
 

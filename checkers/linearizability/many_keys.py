@@ -78,6 +78,7 @@ class ValidKey(msgspec.Struct, frozen=True, gc=False):
 def check_in_batches(operations: Operations, initial: Any, budget: Budget) -> dict[int, ValidKey]:
     """Returns the keys that the batched algorithm proves linearizable, by key number."""
     keys, valid, done = _Keys(operations, initial), {}, 0
+    total = len(operations.key_names())
     for numbers, batch in keys.batches():
         if budget.seconds_left() <= 0:
             break
@@ -89,7 +90,7 @@ def check_in_batches(operations: Operations, initial: Any, budget: Budget) -> di
             for number, count in zip(numbers[good].tolist(), counts[good].tolist(), strict=True):
                 valid[number] = ValidKey(count, number, keys)
         done += len(numbers)
-        budget.report_progress(done, len(operations.keys))
+        budget.report_progress(done, total)
     return valid
 
 

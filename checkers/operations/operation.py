@@ -173,6 +173,10 @@ class Table(Sequence[Operation]):
         """Groups the operations by key, in order of first use."""
 
     @abstractmethod
+    def where(self, selected: Sequence[bool]) -> Table:
+        """Returns the operations whose entry is true."""
+
+    @abstractmethod
     def distinct_keys(self) -> Collection[str | None]:
         """Returns the keys that occur."""
 

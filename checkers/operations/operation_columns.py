@@ -124,7 +124,13 @@ class Operations(Table):
     def take(self, rows: Column) -> Operations:
         """Selects the given rows, which must be in ascending order."""
         columns = [column[rows] for column in (self.f, self.key, self.outcome, self.invoked, self.returned)]
-        return Operations(self._source, self._positions(rows), columns, self.fs, self.keys)
+        taken = Operations(self._source, self._positions(rows), columns, self.fs, self.keys)
+        if self._cache is not None:
+            taken._cache = tuple(map(self._cache.__getitem__, rows.tolist()))
+        return taken
+
+    def where(self, selected: Sequence[bool]) -> Operations:
+        return self.take(np.flatnonzero(selected))
 
     def by_key(self) -> dict[str | None, Operations]:
         if not len(self):
@@ -232,7 +238,7 @@ class Operations(Table):
 
     def __getitem__(self, at: int | slice) -> Operation | Sequence[Operation]:
         if isinstance(at, slice):
-            return self.take(np.arange(len(self))[at]) if (at.step or 1) > 0 else tuple(self)[at]
+            return self.take(np.arange(*at.indices(len(self)))) if (at.step or 1) > 0 else tuple(self)[at]
         if self._cache is not None:
             return self._cache[at]
         return self._source.operation(range(len(self))[at] if self._rows is None else int(self._rows[at]))

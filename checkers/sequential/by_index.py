@@ -24,6 +24,8 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from itertools import count
 
+import msgspec
+
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.operation_text import with_key
@@ -129,7 +131,7 @@ def _ambiguous_write(all_steps: Sequence[Step]) -> Step | None:
 
 
 def _log_index(op: Operation) -> int:
-    index = op.log_index
+    index = None if op.completion is None else op.completion.log_index  # the property takes twice as long
     assert index is not None
     return index
 
@@ -184,11 +186,11 @@ def _highest_before_invocations(operations: Sequence[Operation]) -> dict[int, Op
     responses = sorted((op for op in operations if op.outcome is EventType.OK), key=lambda op: op.returned)
     found: dict[int, Operation] = {}
     highest: Operation | None = None
-    position = 0
+    position = highest_index = 0
     for op in operations:
-        while position < len(responses) and responses[position].returned < op.invoked:
-            if highest is None or _log_index(responses[position]) > _log_index(highest):
-                highest = responses[position]
+        while position < len(responses) and (response := responses[position]).returned < op.invoked:
+            if (index := _log_index(response)) > highest_index or highest is None:
+                highest, highest_index = response, index
             position += 1
         if highest is not None:
             found[op.invoked] = highest
@@ -209,8 +211,7 @@ def _real_time_violations(completed: Sequence[Operation]) -> Iterator[Anomaly]:
             )
 
 
-@dataclass(frozen=True, slots=True)
-class _Observation:
+class _Observation(msgspec.Struct, frozen=True, gc=False):
     """An observation by `step` that its key held `value` at log index `index`."""
 
     index: int

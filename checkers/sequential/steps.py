@@ -10,8 +10,9 @@ A session ends with a process's first indeterminate operation, which may take ef
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
 from typing import Any, Final
+
+import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import READS, Operation
@@ -22,8 +23,7 @@ KeyedValue = tuple[str | None, bytes]
 """A key and an encoded value."""
 
 
-@dataclass(frozen=True, slots=True)
-class Step:
+class Step(msgspec.Struct, frozen=True, gc=False):
     operation: Operation
     reads: bytes | None
     """The encoded value read, or None."""
@@ -42,7 +42,7 @@ class AmbiguousValues(Exception):
 
 def encode(value: Any) -> bytes:
     """Encodes a JSON value so that equal values give equal bytes."""
-    return repr(canonical(value)).encode()
+    return b"%d" % value if type(value) is int else repr(canonical(value)).encode()
 
 
 INITIAL: Final = encode(None)
@@ -103,7 +103,7 @@ def observed(certain: Sequence[Step], unknown: Sequence[Step]) -> list[Step]:
     writes: dict[tuple[str | None, bytes | None], list[Step]] = {}
     for step in unknown:
         writes.setdefault((step.key, step.writes), []).append(step)
-    wanted = [(step.key, step.reads) for step in certain if step.reads is not None]
+    wanted = [read for step in certain if (read := (step.operation.key, step.reads)) in writes]
     found: list[Step] = []
     while wanted:
         for step in writes.pop(wanted.pop(), ()):

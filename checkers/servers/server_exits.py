@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections import Counter, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from math import inf
 from operator import attrgetter
 from typing import Final
 
@@ -27,6 +28,7 @@ from raftstorm.checkers.cluster.fault_intervals import (
     evidence_with,
     fault_intervals,
 )
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.version_changes import version_changes
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.fault_effects import (
@@ -304,12 +306,15 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     events = list(nemesis)
     periods = downtimes(events)
     for period in periods:
-        starts = Counter(each.node for each in exits if period.covers(each) and not period.caused(each))
-        period.stayed_down |= period.end is None and max(starts.values(), default=0) >= MAX_FAILED_STARTS
+        if period.end is None:
+            starts = Counter(each.node for each in exits if period.covers(each) and not period.caused(each))
+            period.stayed_down |= max(starts.values(), default=0) >= MAX_FAILED_STARTS
+    by_time = PeriodIndex(periods, lambda each: (each.begin, inf if each.end is None else each.end + QUIT_DELAY_NS))
     warnings = _forced_stop_warnings(events)  # keyed by their subject, so that each is mentioned once
     warnings |= _supervisor_warning(events)
     anomalies, unknown_reason = [], None
     for exited, log, lines_before in split_logs(sorted(exits, key=lambda exited: exited.time), logs or {}):
+        periods = [*by_time.overlapping(exited.earliest, exited.time)]
         causes = [period for period in periods if period.covers(exited) and period.caused(exited)]
         if is_crash(exited, periods):
             if any(_DISK_FULL in line.lower() for line in exited.log):

@@ -15,6 +15,8 @@ from collections.abc import Iterator, Mapping, Sequence
 from itertools import accumulate
 from typing import Any, Final, NamedTuple
 
+import msgspec
+
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_effects import Effect, declaration_advice, declared_effects, effects_of
 from raftstorm.checkers.traces.records import START, Traces, records
@@ -24,7 +26,7 @@ _UNPROVEN: Final = frozenset({START, "stop"})
 """Events whose durable index is unreliable: data recovered after a kill may exist only in the page cache."""
 
 
-class DurablePrefix(NamedTuple):
+class DurablePrefix(msgspec.Struct, frozen=True, gc=False):
     """The log prefix that a node must retain, according to its trace so far."""
 
     committed: int = 0

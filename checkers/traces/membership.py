@@ -7,13 +7,15 @@ after a snapshot or restart.
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple
+from typing import Any
+
+import msgspec
 
 from raftstorm.checkers.traces.records import START, Traces
 from raftstorm.checkers.verdict import Anomaly
 
 
-class Members(NamedTuple):
+class Members(msgspec.Struct, frozen=True, gc=False):
     voters: tuple[str, ...]
     outgoing: tuple[str, ...]
     learners: tuple[str, ...]
@@ -58,4 +60,4 @@ def _members(traces: Traces) -> Iterator[tuple[str, tuple[int, int], Members]]:
 def _parse_members(line: Mapping[str, Any]) -> Members | None:
     if "voters" not in line:
         return None
-    return Members(*(tuple(line.get(name, ())) for name in Members._fields))
+    return Members(tuple(line["voters"]), tuple(line.get("outgoing", ())), tuple(line.get("learners", ())))

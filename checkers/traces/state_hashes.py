@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
+
+import msgspec
 
 from raftstorm.checkers.traces.records import Traces, records
 from raftstorm.checkers.verdict import Anomaly
 
 
-class Digest(NamedTuple):
+class Digest(msgspec.Struct, frozen=True, gc=False):
     """A node's digest after it applied the given entry."""
 
     node: str
@@ -39,10 +40,8 @@ def different_snapshots(traces: Traces) -> Iterator[Anomaly]:
 
 def count_compared(digests: Iterable[Digest]) -> int:
     """Counts the indexes for which several nodes recorded a digest."""
-    seen: dict[int, set[str]] = {}
-    for node, index, _ in digests:
-        seen.setdefault(index, set()).add(node)
-    return sum(len(nodes) > 1 for nodes in seen.values())
+    first: dict[int, str] = {}
+    return len({each.entry for each in digests if first.setdefault(each.entry, each.node) != each.node})
 
 
 def checkpoints(traces: Traces) -> Iterator[Digest]:

@@ -6,7 +6,7 @@ Modules that only some invocations need are imported late, because that takes lo
 from __future__ import annotations
 
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -108,7 +108,8 @@ def _positive(context: click.Context, parameter: click.Parameter, value: float) 
     default=TIME_LIMIT_S,
     callback=_positive,
     show_default=True,
-    help="How long each checker may take, in seconds or as in 2m, before its verdict is unknown.",
+    help="How long each checker may take, in seconds or as in 2m, before its verdict is unknown. The default is per "
+    "100,000 operations.",
 )
 @click.option(
     "--jobs",
@@ -168,7 +169,7 @@ def check(
         from raftstorm.results.views.report import render_history
 
         try:
-            report_path = render_history(out, verdict, history)
+            report_path = render_history(out, verdict, history())
         except StoreError as error:
             write_error = error
     # A history file always gets the verbose summary: it has few checkers, and their table names the algorithm used.
@@ -178,7 +179,7 @@ def check(
     if explain and verdict["anomalies"]:
         from raftstorm.results.views.anomaly_text import explain as explained
 
-        echo("\n" + explained(verdict, history), err=as_json)
+        echo("\n" + explained(verdict, history()), err=as_json)
     if as_json:
         echo_json(verdict)
     if write_error is not None:  # reported last, so that the verdict is not lost
@@ -194,7 +195,7 @@ def _check(
     checkers: Sequence[str],
     system: str | None,
     plugin: Sequence[str],
-) -> tuple[dict[str, Any], History, Path | None]:
+) -> tuple[dict[str, Any], Callable[[], History], Path | None]:
     """Checks a stored run or a history file. Only checking a stored run without --model updates its verdict."""
     is_file = bool(more) or _is_history(path)
     for flag, given in {"--checker": checkers, "--system": system, "--plugin": plugin}.items():
@@ -205,25 +206,27 @@ def _check(
     if is_file or options.model is not None:
         source = _read(path, results, more)
         verdict, history = check_file(source.name, source.data, options, source.workload)
-        return verdict, history, None
+        return verdict, lambda: history, None
     folder = find(results, path)
     options.reject_model_options(stored_run=True)
     if folder.is_unfinished_simulation():
         from raftstorm.harness.execution.replay.killed_simulation import recreate_simulation
 
         recreate_simulation(folder, {name: value for name, value in (("system", system), ("plugin", plugin)) if value})
+    from raftstorm.harness.execution.capacity import memory_advice
     from raftstorm.harness.run.checking.stored_run import check_run
 
-    verdict = check_run(
-        folder,
-        time_limit_s=options.time_limit_s,
-        jobs=options.jobs,
-        checkers=checkers,
-        expect=options.expect,
-        system=system,
-        plugin=plugin,
-    )
-    return verdict, _stored_history(folder), folder.report_path
+    with memory_advice(folder.path, lambda text: echo(text, err=True)):
+        verdict = check_run(
+            folder,
+            time_limit_s=options.time_limit_s,
+            jobs=options.jobs,
+            checkers=checkers,
+            expect=options.expect,
+            system=system,
+            plugin=plugin,
+        )
+    return verdict, lambda: _stored_history(folder), folder.report_path
 
 
 def _stored_history(folder: RunFolder) -> History:

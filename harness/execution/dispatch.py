@@ -20,6 +20,7 @@ import msgspec
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import node_loader, plugins
 from raftstorm.harness.backends.selection import AUTO, SIMULATOR, choose_backend
+from raftstorm.harness.execution.capacity import capacity_warnings, memory_advice
 from raftstorm.harness.execution.real_runner import Runner
 from raftstorm.harness.live.control_server import ControlServer
 from raftstorm.harness.plugins import session
@@ -66,7 +67,8 @@ def prepare_plan(options: Mapping[str, Any]) -> tuple[Plan, str]:
     plan.system.check(plan.system_options)
     session.check(plan.workloads, plan.system, plan.experiment.read_mode)
     node_loader.check(plan.experiment)
-    return plan, "\n".join(filter(None, [notice, durability_notice(plan), *_unused_attributes(plan)]))
+    notices = [notice, durability_notice(plan), *_unused_attributes(plan), *capacity_warnings(plan.experiment)]
+    return plan, "\n".join(filter(None, notices))
 
 
 def _requested_backend(options: Mapping[str, Any], *, has_image: bool) -> str:
@@ -248,7 +250,7 @@ def _check(
 
     progress.begin("checking")
     display.refresh()
-    with abort_on_signal(), refresh_in_background(progress, display):
+    with memory_advice(folder.path, display.echo), abort_on_signal(), refresh_in_background(progress, display):
         return _unknown_if_not_stored(check_run(folder, run=run))
 
 

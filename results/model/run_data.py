@@ -12,6 +12,7 @@ from functools import cached_property, partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.silences import NO_RECOVERY, STUCK_NODE
 from raftstorm.checkers.formatting.operation_text import with_sorted_set
 from raftstorm.checkers.history import History, HistoryError, decode
@@ -88,16 +89,20 @@ class RunData:
         return [*dict.fromkeys(plain(name, 40) for name in names if name)]
 
 
-def load_run(path: Path) -> RunData:
+def load_run(path: Path, recording: Recording | None = None) -> RunData:
+    """A caller that has already read the run's `recording` passes it, so that it is not in memory twice."""
     folder = RunFolder(path)
     missing: list[str] = []
-    history = _history(folder, missing)
+    history = _history(folder, missing, recording)
     run: Mapping[str, Any] = _or_note(folder.run, {}, missing)
     verdict = _or_note(folder.verdict, None, missing)
-    traces: Mapping[str, Sequence[Mapping[str, Any]]] = _or_note(folder.traces, {}, missing)
+    if recording is None:
+        recording = Recording(
+            history, _or_note(folder.traces, {}, missing), statuses=_or_note(folder.statuses, [], missing)
+        )
     data = RunData(
         name=folder.name,
-        model=_with_sorted_sets(RunModel.of(history, traces, run, _or_note(folder.statuses, [], missing))),
+        model=_with_sorted_sets(RunModel.of(history, recording.traces, run, recording.statuses)),
         verdict=None if verdict is None else decode_verdict(verdict),
         logs=_or_note(partial(_logs, folder), [], missing),
         missing=missing,
@@ -184,10 +189,10 @@ def _note_absent(data: RunData, path: Path, missing: list[str]) -> None:
         missing.append("There are no logs or traces from the nodes: they are collected only when a run finishes.")
 
 
-def _history(folder: RunFolder, missing: list[str]) -> History:
+def _history(folder: RunFolder, missing: list[str], known: Recording | None) -> History:
     """Returns as much of the history as is readable, and appends to `missing` why the rest is not."""
     try:
-        history = folder.history()
+        history = known.history if known and known.history.events else folder.history()
     except StoreError as error:
         missing.append(f"There is no history to show: {error}")
         return History([])

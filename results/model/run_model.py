@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from collections import Counter
 from collections.abc import Iterable, Mapping, Sequence, Set
 from dataclasses import dataclass, field, replace
@@ -21,6 +22,7 @@ from raftstorm.checkers.cluster.node_timelines import (
     timelines_from_statuses,
     timelines_from_traces,
 )
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.replication_groups import groups_of_operation, key_groups
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.history import History, Operation
@@ -87,11 +89,19 @@ class RunModel:
     @cached_property
     def _by_index(self) -> Mapping[int, Operation]:
         found = {op.completion.index: op for op in self.operations if op.completion is not None}
-        return found | {op.invoked: op for op in self.operations}
+        found.update((op.invoked, op) for op in self.operations)
+        return found
+
+    def _operation_at(self, index: int) -> Operation | None:
+        """Most indexes are those of invocations, which need no table of all events."""
+        position = bisect_left(self.operations, index, key=attrgetter("invoked"))
+        if position < len(self.operations) and self.operations[position].invoked == index:
+            return self.operations[position]
+        return self._by_index.get(index)
 
     def operations_at(self, indexes: Iterable[int]) -> Sequence[Operation]:
         """Returns the operations that were invoked or completed at these event indexes, in order."""
-        found = {op.invoked: op for index in indexes if (op := self._by_index.get(index)) is not None}
+        found = {op.invoked: op for index in indexes if (op := self._operation_at(index)) is not None}
         return [found[index] for index in sorted(found)]
 
     @cached_property
@@ -133,7 +143,12 @@ class RunModel:
 
     def during(self, begin: int, end: int, faults: Iterable[Fault] | None = None) -> list[Fault]:
         """Returns the disruptions, or those of `faults`, that may have been active at any time in a period."""
-        return [fault for fault in (self.disruptions if faults is None else faults) if fault.overlaps(begin, end)]
+        faults = self._by_time.overlapping(begin, end) if faults is None else faults
+        return [fault for fault in faults if fault.overlaps(begin, end)]
+
+    @cached_property
+    def _by_time(self) -> PeriodIndex[Fault]:
+        return PeriodIndex(self.disruptions, attrgetter("from_ns", "until_ns"))
 
     def isolation_at(self, node: str, time: int) -> Isolation | None:
         """Returns a node's isolation from the majority of the selected group, or else from that of the cluster.

@@ -64,6 +64,10 @@ def command_for(verb: str, directory: Path) -> str:
     return shlex.join(["raftstorm", verb, _portable(directory)])
 
 
+def check_elsewhere(directory: Path) -> str:
+    return f"The history is kept: copy the run to a larger machine, and use `{command_for('check', directory)}` there."
+
+
 def _portable(path: Path) -> str:
     with suppress(ValueError, OSError):
         path = path.relative_to(Path.cwd())

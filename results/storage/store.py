@@ -98,13 +98,13 @@ class RunFolder:
 
     def history(self) -> History:
         """Reads the run's history. Raises StoreError if it is missing, and HistoryError if it is malformed."""
+        from raftstorm.checkers.history import read_whole  # most commands do not need it
+
         try:
-            data = self.history_path.read_bytes()
+            with self.history_path.open("rb") as file:
+                return read_whole(file)
         except OSError as error:
             raise StoreError(f"{self.history_path} cannot be read: {error.strerror}.") from error
-        from raftstorm.checkers.history import decode  # imports numpy, which most commands do not need
-
-        return decode(data)
 
     def statuses(self) -> list[dict[str, Any]]:
         return list(_read_lines(self.status_path))
@@ -323,12 +323,18 @@ def _read_object(path: Path) -> dict[str, Any]:
 
 
 def _read_lines(path: Path) -> Iterator[dict[str, Any]]:
+    """A value that repeats that of the previous line is shared with it. Most do, so callers must not change them."""
     if not path.exists():
         return
     decoder = msgspec.json.Decoder(dict[str, Any])
+    previous: dict[str, Any] = {}
     with path.open("rb") as file:
         for line in file:
             try:
-                yield decoder.decode(line)
+                record = decoder.decode(line)
             except msgspec.MsgspecError:
                 continue  # truncated because the writer was killed
+            for name, value in record.items():
+                if (earlier := previous.get(name)) == value and type(earlier) is type(value):
+                    record[name] = earlier
+            yield (previous := record)

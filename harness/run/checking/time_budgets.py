@@ -20,7 +20,8 @@ if TYPE_CHECKING:
 Budgets = Callable[[], Budget]
 
 TIME_LIMIT_S: Final = 300.0
-"""The default limit for each checker."""
+OPERATIONS_PER_LIMIT: Final = 100_000
+"""By default, each checker gets TIME_LIMIT_S for this many operations, and at least that."""
 PARALLEL_FROM: Final = 50_000
 """With fewer operations, starting processes costs more time than it saves."""
 SAMPLE_THRESHOLD: Final = 1_000
@@ -66,6 +67,8 @@ def budgets(time_limit_s: float, operations: int, jobs: int | None = None) -> It
     `jobs` is the number of checking processes. By default, large histories get one per available CPU.
     """
     _set_progress(0, 0)
+    if time_limit_s == TIME_LIMIT_S:  # run.json does not say whether an option was given
+        time_limit_s *= max(1, operations / OPERATIONS_PER_LIMIT)
     if jobs is None:
         jobs = 1 if operations < PARALLEL_FROM else available_cpus()
     if jobs == 1:

@@ -182,7 +182,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         name="max-recovery", metavar=DURATION, limits=seconds(),
     )] = None
     judge_time_limit: Annotated[float, Option(
-        CHECKS, "How long each checker may take before its verdict is unknown.",
+        CHECKS, "How long each checker may take before its verdict is unknown. The default is per 100,000 operations.",
         name="check-timeout", metavar=DURATION, limits=seconds(0.05),
     )] = TIME_LIMIT_S
     checker: Annotated[tuple[str, ...], Option(

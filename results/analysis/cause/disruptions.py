@@ -82,7 +82,11 @@ def links_of(fault: Fault) -> list[tuple[str, str]]:
 
 def crashes(evidence: Evidence) -> list[Fault]:
     """Returns the faults that stopped processes or changed their data, and the final restart, in order."""
-    return [fault for fault in evidence.disruptions if fault.effective and crash_effect(fault) is not None]
+    return [*filter(_is_crash, evidence.disruptions)]
+
+
+def _is_crash(fault: Fault) -> bool:
+    return fault.effective and crash_effect(fault) is not None
 
 
 def pauses(node: str, evidence: Evidence) -> list[Fault]:
@@ -143,7 +147,7 @@ def last_leaders(time: int, evidence: Evidence) -> list[Leadership]:
 def _stopped_nodes(begin: int, end: int, evidence: Evidence) -> set[str]:
     """Returns the nodes that a fault had certainly stopped throughout a period."""
     nodes: set[str] = set()
-    for fault in crashes(evidence):
+    for fault in filter(_is_crash, evidence.during(begin, end)):
         stopped_ns, restarted_ns = fault.surely_ns(evidence.end_ns)
         if Effect.STOPS_PROCESS in fault.effects and stopped_ns < begin and end < restarted_ns:
             nodes.update(fault.names("targets"))
@@ -205,4 +209,4 @@ def may_be_lost_unseen(write: Operation, later: Operation, evidence: Evidence) -
     If the nodes wrote traces, those would show the loss."""
     begin, *_, end = sorted((*write.span_ns, *later.span_ns))
     elected = any(begin < each.begin <= end + POLL_NS for each in evidence.leaderships[1:])
-    return not evidence.traces and (elected or bool(evidence.during(begin, end, crashes(evidence))))
+    return not evidence.traces and (elected or any(map(_is_crash, evidence.during(begin, end))))

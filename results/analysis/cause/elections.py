@@ -5,6 +5,7 @@ This needs traces, which record each vote together with the voter's log. Polled 
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from itertools import combinations
 from typing import Final, NamedTuple
@@ -57,7 +58,8 @@ class Elections:
 
     def _double_votes(self) -> Iterator[WrongElection]:
         """Yields terms with two leaders and a node that voted for both."""
-        for one, other in combinations(self._evidence.leaderships, 2):
+        terms = Counter(leadership.term for leadership in self._evidence.leaderships)
+        for one, other in combinations((each for each in self._evidence.leaderships if terms[each.term] > 1), 2):
             if one.term != other.term or one.node == other.node:
                 continue
             for timeline in self._timelines.values():
@@ -83,14 +85,12 @@ class Elections:
 
 def _vote(timeline: NodeTimeline, leadership: Leadership) -> NodeState | None:
     """Returns the first trace record that shows the node's vote for the given leader."""
-    return next(
-        (state for state in timeline.states if (state.term, state.vote) == (leadership.term, leadership.node)), None
-    )
+    return next((state for state in timeline.by_term.get(leadership.term, ()) if state.vote == leadership.node), None)
 
 
 def _candidate_state(timeline: NodeTimeline, leadership: Leadership) -> NodeState | None:
     """Returns the leader's state as a candidate, before it appended its first entry."""
-    candidacies = (state for state in timeline.states if (state.term, state.role) == (leadership.term, "candidate"))
+    candidacies = (state for state in timeline.by_term.get(leadership.term, ()) if state.role == "candidate")
     return next(candidacies, None)
 
 

@@ -16,6 +16,7 @@ from itertools import pairwise
 from statistics import median_low
 from typing import Any, Final, NamedTuple
 
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.recorded_cluster import recorded_backend
@@ -180,11 +181,12 @@ def _polled_offsets(
 ) -> list[tuple[int, int]]:
     """Returns the times and offsets that were measured while no fault skewed the clock."""
     polls = ((whole(each.get("time")), whole(each.get("offset_ns"))) for each in statuses if each.get("node") == node)
+    by_time = PeriodIndex(skews, lambda fault: (fault.from_ns, fault.to_ns(end_ns) + NS))
     return sorted(
         (time, offset)
         for time, offset in polls
         if time is not None and offset is not None
-        if not any(fault.from_ns <= time <= fault.to_ns(end_ns) + NS for fault in skews)
+        if not any(by_time.overlapping(time, time))
     )
 
 

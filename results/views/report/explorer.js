@@ -26,6 +26,7 @@ const Explorer = (() => {
     ...(data.timed ? [Tracks.latency(H), Tracks.throughput(H)] : []),
     Tracks.curves("clocks", clocks, offset),
     ...(logs ? [logs.track] : []),
+    ...(data.overview ? [Tracks.spans("in detail", data.overview.periods.map(([from, to]) => ({ from, to, tone: "link", names: ["single operations"] })))] : []),
     operations,
   ];
   const timeline = Timeline($("timeline"), axis, tracks, {
@@ -62,7 +63,7 @@ const Explorer = (() => {
   function chooseFault({ id, name, lines, from, to, lifted }) {
     const details = [...document.querySelectorAll("[data-fault]")].find((item) => item.dataset.fault === id);
     const evidence = element("button", { type: "button", textContent: "Show evidence", onclick: () => Raftstorm.reveal(details) });
-    $("chosen").replaceChildren(element("p", {}, `${lines.join(", ")} `, evidence));
+    $("chosen").replaceChildren(element("p", {}, `${lines.join(", ")} `, details ? evidence : ""));
     logs?.select({ from, to, marks: [{ time: from, text: `injecting ${name}` }, ...(lifted ? [{ time: to, text: `healed ${name}` }] : [])] });
   }
 
@@ -155,7 +156,7 @@ const Explorer = (() => {
   }
 
   function goTo(i) {
-    const span = Math.min(axis.to - axis.from, Math.max(axis.end / 20, 20000)), middle = (H.call[i] + H.end[i]) / 2;
+    const span = Math.min(axis.to - axis.from, Math.max(axis.end / 20, 20000), data.overview ? 5e6 : Infinity), middle = (H.call[i] + H.end[i]) / 2;
     operations.reveal(i);
     pick([i]);
     axis.show(middle - span / 2, middle + span / 2);

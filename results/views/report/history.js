@@ -26,8 +26,11 @@ function RunHistory(data) {
     anomalous.push(i);
   }
 
-  const kindOf = data.words.f.map((f) => { const kind = TONES.indexOf(f); return kind >= 0 && kind < 4 ? kind : 4; });
-  const kinds = outcome.map((known, i) => known === OK ? kindOf[data.f[i]] ?? 4 : known === 1 ? 5 : 6);
+  const kindOf = (f, known) => known === OK ? (TONES.slice(0, 4).includes(f) ? TONES.indexOf(f) : 4) : known === 1 ? 5 : 6;
+  const kinds = outcome.map((known, i) => kindOf(word("f", i), known));
+
+  // Of a long history, only some periods have their operations. The overview sums up all of them (excerpt.py).
+  const overview = data.overview, isComplete = ({ from, to }) => !overview || overview.periods.some(([begin, stop]) => begin <= from && Math.min(to, call.at(-1)) <= stop);
 
   // Latencies are bucketed logarithmically, 40 buckets per decade, which makes quantiles cheap.
   const STEPS = 40, LEVELS = 9 * STEPS;
@@ -35,20 +38,26 @@ function RunHistory(data) {
   const decades = (() => {
     let low = LEVELS, high = 0;
     for (let i = 0; i < count; i++) if (outcome[i] === OK) { low = Math.min(low, levels[i]); high = Math.max(high, levels[i]); }
+    for (const [, level] of overview?.levels ?? []) { low = Math.min(low, level); high = Math.max(high, level); }
     return low > high ? [3, 6] : [Math.floor(low / STEPS), Math.ceil((high + 1) / STEPS)];
   })();
 
   // Counts completed operations by kind and latency in each time bucket. Buckets are aligned to multiples of their
   // length, so that they do not change while the view is panned.
   function measured({ from, to }, step) {
+    const complete = isComplete({ from, to });
+    if (!complete) step = Math.ceil(step / overview.step) * overview.step;
     const first = Math.floor(from / step), size = Math.ceil(to / step) - first + 1;
-    const counts = new Uint32Array(size * TONES.length), taken = new Uint16Array(size * LEVELS), good = new Uint32Array(size), all = new Uint32Array(size);
-    for (let i = 0; i < count; i++) {
-      const k = Math.floor(end[i] / step) - first;
-      if (k < 0 || k >= size) continue;
-      all[k]++;
-      counts[k * TONES.length + kinds[i]]++;
-      if (outcome[i] === OK) { good[k]++; taken[k * LEVELS + levels[i]]++; }
+    const counts = new Uint32Array(size * TONES.length), taken = new Uint32Array(size * LEVELS), good = new Uint32Array(size), all = new Uint32Array(size);
+    const bucket = (time) => Math.floor(time / step) - first;
+    const addKind = (k, kind, number) => { if (k >= 0 && k < size) { all[k] += number; counts[k * TONES.length + kind] += number; } };
+    const addLevel = (k, level, number) => { if (k >= 0 && k < size) { good[k] += number; taken[k * LEVELS + level] += number; } };
+    if (complete) for (let i = 0; i < count; i++) {
+      addKind(bucket(end[i]), kinds[i], 1);
+      if (outcome[i] === OK) addLevel(bucket(end[i]), levels[i], 1);
+    } else {
+      for (const [at, f, known, number] of overview.counts) addKind(bucket(at * overview.step), kindOf(f, known), number);
+      for (const [at, level, number] of overview.levels) addLevel(bucket(at * overview.step), Math.min(level, LEVELS - 1), number);
     }
     return {
       size, step, most: all.reduce((most, number) => Math.max(most, number), 0),
@@ -65,8 +74,9 @@ function RunHistory(data) {
     };
   }
 
-  // Returns the operations that completed in an interval, or null if there are more than `most`.
+  // Returns the operations that completed in an interval, or null if there are more than `most` or some are missing.
   function completedIn({ from, to }, most) {
+    if (!isComplete({ from, to })) return null;
     const found = [];
     for (let i = 0; i < count; i++) {
       if (end[i] < from || end[i] > to || took[i] < 0) continue;

@@ -36,9 +36,11 @@ class _Row(NamedTuple):
     sort_time: int = 0
 
 
-def log_panel(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> dict[str, Any]:
+def log_panel(
+    data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause], faults: Sequence[Fault] = ()
+) -> dict[str, Any]:
     """Returns the lines in order of time. Those of logs without timestamps come last."""
-    moments = _moments(data.model.faults, views, causes)
+    moments = _moments(faults, views, causes)
     claims = [claim for cause in causes for claim in (*cause.claims, *cause.log_lines, *cause.excerpt)]
     rows: list[_Row] = []
     notes: dict[str, list[str]] = {}

@@ -20,6 +20,7 @@ import msgspec
 from jinja2 import ChainableUndefined, Environment
 from markupsafe import Markup
 
+from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.events import LOAD, NOTE, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
@@ -56,6 +57,7 @@ from raftstorm.results.views.report.anomalies import (
     group_by_cause,
 )
 from raftstorm.results.views.report.anomaly_diagram import MAX_OPERATIONS, DiagramContext, response_ns, window
+from raftstorm.results.views.report.excerpt import Excerpt, excerpt_of
 from raftstorm.results.views.report.history_columns import OUTCOME_NAMES, columns, fault_rows
 from raftstorm.results.views.report.log_panel import log_panel
 from raftstorm.results.views.report.messages import MessageDiagram, fault_bars, message_columns, read_messages
@@ -85,10 +87,10 @@ MAX_CHARACTERS: Final = 1200
 _PUNCTUATION: Final = re.compile(r"^([\s,;:.]*)(.*?)([\s,;:]*)$", re.DOTALL)
 
 
-def render(run_folder: Path) -> Path:
+def render(run_folder: Path, recording: Recording | None = None) -> Path:
     """Writes report.html into the run directory and returns its path. Raises StoreError if it cannot be written."""
     path = Path(run_folder)
-    html = page(load_run(path))
+    html = page(load_run(path, recording))
     report = path / "report.html"
     write_atomically(report, html.encode("utf-8", "replace"))
     return report
@@ -172,18 +174,20 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "nodes": data.nodes,
         "node_names": data.node_names,
         "simulated": recorded_backend(model.run).simulated,
-        "history_json": embed_json(_timeline_data(data, context)),
     }
 
 
 def _findings(data: RunData, context: DiagramContext) -> dict[str, Any]:
-    """Returns the variables for the anomalies and their causes, and for the messages and logs around them."""
+    """Returns the variables for the anomalies and their causes, and for the history, messages and logs around them."""
     verdict, causes = decode_verdict(data.verdict), causes_of(data)
     views = _with_violation_diagrams(data, context, describe_anomalies(data, context, causes))
     groups = group_by_cause(views, causes)
     messages = _message_diagram(data, views)
-    logs = None if data.standalone else log_panel(data, views, causes)
+    excerpt = excerpt_of(data, views, causes)
+    logs = None if data.standalone else log_panel(data, views, causes, excerpt.faults)
     return {
+        "excerpt": excerpt,
+        "history_json": embed_json(_timeline_data(data, context, excerpt)),
         "causes": causes,
         "anomalies": views,
         "unlisted": len(verdict.anomalies) - len(views),
@@ -250,7 +254,7 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
     return facts
 
 
-def _timeline_data(data: RunData, context: DiagramContext) -> dict[str, Any]:
+def _timeline_data(data: RunData, context: DiagramContext, excerpt: Excerpt) -> dict[str, Any]:
     """Returns the data for the interactive timeline."""
     verdict = decode_verdict(data.verdict)
     anomaly_numbers: dict[int, int] = {}
@@ -258,13 +262,14 @@ def _timeline_data(data: RunData, context: DiagramContext) -> dict[str, Any]:
     for number, anomaly in reversed([*enumerate(verdict.anomalies, 1)]):
         anomaly_numbers |= dict.fromkeys(anomaly.operations, number)
     return {
-        **columns(data.model.operations),
+        **columns(excerpt.operations),
+        "overview": excerpt.overview,
         "outcomes": OUTCOME_NAMES,
         "end": microseconds(data.model.end_ns),
         "timed": data.timed,
         "faults": fault_rows(context.faults, context.colours, data.model.end_ns),
         "anomalies": [[index, number] for index, number in anomaly_numbers.items()],
-        "stale": sorted(stale_reads(verdict, data.model)),
+        "stale": sorted(stale_reads(verdict, data.model) & {op.invoked for op in excerpt.operations}),
         "kinds": [plain(anomaly.kind or "anomaly", 60) for anomaly in verdict.anomalies],
         "titles": [anomaly_title(anomaly) for anomaly in verdict.anomalies],
         "nodes": data.node_names,

@@ -59,10 +59,11 @@ def test_no_prefix_of_a_valid_history_has_an_anomaly(tmp_path, monkeypatch, work
 
 
 @pytest.mark.heavy
-def test_idle_registers_are_dropped(tmp_path, monkeypatch):
+@pytest.mark.parametrize("workload", ["register", "set", "append"])
+def test_idle_keys_are_dropped(tmp_path, monkeypatch, workload):
     monkeypatch.setattr(online_checker, "IDLE_EVENTS", 200)
-    history = recorded(tmp_path, "register", seconds=8.0)
-    found, tail = check_prefixes(history, "register", 20)
+    history = recorded(tmp_path, workload, seconds=8.0)
+    found, tail = check_prefixes(history, workload, 20)
     assert found == []
     assert 0 < len(tail.events) < history.count(b"\n") / 2
 

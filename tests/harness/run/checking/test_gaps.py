@@ -44,6 +44,7 @@ def store_run(root, *, final_read="ok", **metadata):
         ({"final_read": "fail"}, "unknown", "unread-writes", "No final read covered 24 acknowledged writes"),
         ({"nodes": [{"name": "n1"}, {"name": "n2"}]}, "unknown", "unreached-nodes", "Clients never reached n2"),
         ({"scheduling_delay": {"measured_s": 30, "total_s": 9}}, "valid", "overload", "The machine was overloaded"),
+        ({"scheduling_delay": {"measured_s": 30, "total_s": 9, "own_s": 8}}, "valid", "overload", "its own CPU time"),
     ],
 )
 def test_a_gap_is_shown_everywhere(tmp_path, run, expected, kind, text):

@@ -1,0 +1,83 @@
+"""Chooses the operations and faults that the report of a long run shows singly, and sums up all for its overview."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections import Counter
+from collections.abc import Sequence
+from math import log10
+from operator import attrgetter
+from typing import Any, Final, NamedTuple
+
+from raftstorm.checkers.history import Operation
+from raftstorm.results.analysis.read_consistency import modes
+from raftstorm.results.model.fault_intervals import Fault
+from raftstorm.results.model.run_data import RunData
+from raftstorm.results.storage.claims import Cause
+from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.untrusted_values import microseconds, plain
+from raftstorm.results.views.report.anomalies import AnomalyView
+from raftstorm.results.views.report.history_columns import OUTCOMES
+
+MAX_OPERATIONS: Final = 120_000
+"""A longer history is excerpted, and its excerpt is no larger than this."""
+BLOCK: Final = 1_000
+"""Operations are chosen in blocks of this many: that of a cited operation, and those on either side."""
+MAX_BUCKETS: Final = 1_000
+STEPS: Final = 40
+"""The latency levels per decade, as in history.js."""
+
+
+class Excerpt(NamedTuple):
+    operations: Sequence[Operation]
+    faults: Sequence[Fault]
+    overview: dict[str, Any] | None = None
+    """None if nothing is left out."""
+
+
+def excerpt_of(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> Excerpt:
+    model, operations = data.model, data.model.operations
+    if len(operations) <= MAX_OPERATIONS:
+        return Excerpt(operations, model.faults)
+    cited = _cited_positions(data, views, causes)
+    blocks = dict.fromkeys((at // BLOCK + side) * BLOCK for at in cited for side in (0, -1, 1))
+    stretches: list[range] = []
+    for first in sorted([each for each in blocks if 0 <= each < len(operations)][: MAX_OPERATIONS // BLOCK]):
+        start = stretches.pop().start if stretches and stretches[-1].stop == first else first
+        stretches.append(range(start, min(first + BLOCK, len(operations))))
+    periods = [(operations[each[0]].invoke.time, operations[each[-1]].invoke.time) for each in stretches]
+    faults = {fault.id for period in periods for fault in model.during(*period)}
+    return Excerpt(
+        [operations[at] for stretch in stretches for at in stretch],
+        [fault for fault in model.faults if fault.id in faults],
+        _overview(operations, model.end_ns) | {"periods": [[*map(microseconds, period)] for period in periods]},
+    )
+
+
+def _cited_positions(data: RunData, views: Sequence[AnomalyView], causes: Sequence[Cause]) -> list[int]:
+    """Returns where in the history the end is, and whatever the page links to, the most important first."""
+    model = data.model
+    times = [model.end_ns, *(phase.end for phase in model.phases if phase.name == "main")]
+    times += [claim.time for cause in causes for claim in cause.claims]
+    times += [op.invoke.time for view in views for op in view.operations]
+    times += [view.details.get("time") for view in views]
+    examples = [each for mode in modes(decode_verdict(data.verdict)) for each in (*mode.worst, *mode.explanations)]
+    indexes = [int(index) for each in examples for index in each.jump.split(",") if index]
+    return [
+        *(bisect_left(model.operations, time, key=attrgetter("invoke.time")) for time in times if type(time) is int),
+        *(bisect_left(model.operations, index, key=attrgetter("invoked")) for index in indexes),
+    ]
+
+
+def _overview(operations: Sequence[Operation], end_ns: int) -> dict[str, Any]:
+    """Counts the completions in each bucket of `step` microseconds by name and outcome, and by level of latency."""
+    steps_ns = (digit * 10**power for power in range(3, 19) for digit in (1, 2, 5))
+    step_ns = next(step for step in steps_ns if step * MAX_BUCKETS > end_ns)
+    counts = Counter((op.done_ns // step_ns, op.f, op.outcome) for op in operations)
+    spans = (op.span_ns for op in operations if not OUTCOMES[op.outcome])
+    levels = Counter((end // step_ns, int(log10(max((end - begin) / 1000, 1)) * STEPS)) for begin, end in spans)
+    return {
+        "step": step_ns // 1000,
+        "counts": [(bucket, plain(f), OUTCOMES[outcome], count) for (bucket, f, outcome), count in counts.items()],
+        "levels": [(*cell, count) for cell, count in levels.items()],
+    }
