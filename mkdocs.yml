@@ -55,6 +55,7 @@ nav:
       - guides/live.md
       - guides/testing.md
       - guides/schedules.md
+      - guides/long-runs.md
       - guides/nightly.md
       - guides/serve.md
       - guides/checking.md
