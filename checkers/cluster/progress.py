@@ -18,7 +18,7 @@ in which some request is waiting and none completes. For example:
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Mapping
+from collections.abc import Collection, Hashable, Mapping
 from dataclasses import dataclass
 from math import inf
 from typing import Final, NamedTuple
@@ -28,6 +28,7 @@ from raftstorm.checkers.cluster.node_timelines import LEADER, UNAVAILABLE
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import Effect, effects_of
 from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.promises import REPLICATION, is_promised
 
 NS: Final = 10**9
 PROGRESS: Final = "progress"
@@ -270,13 +271,14 @@ class ReplicaLag:
 
     Only the replicas of a single leader are compared, and only once they have been seen to advance."""
 
-    def __init__(self, limit_s: float) -> None:
+    def __init__(self, limit_s: float, withdrawn: Collection[str] = ()) -> None:
+        self._withdrawn = withdrawn
         self.stalls: dict[str, Pause] = {}
         """The pauses that have reached the limit, by replica."""
         self._limit_s = limit_s
         self._quiet = QuietPeriods()
         self._replicas: dict[str, _Replica] = {}
-        self._has_fixed_members = True
+        self._has_fixed_members, self._has_compared = True, False
         self._followers_report = False
         """Whether any follower has reported an index. In some systems only the leader does."""
 
@@ -300,6 +302,7 @@ class ReplicaLag:
         if is_follower and self._followers_report and len(leader_indexes) == 1:
             lag = max(0, leader_indexes[0] - applied)
             replica.least_lag = min(replica.least_lag, lag)
+            self._has_compared = True
         if role == LEADER:
             replica.least_lag = 0
         if role != UNAVAILABLE and applied != replica.applied:  # it has advanced
@@ -323,11 +326,19 @@ class ReplicaLag:
         newest = max(self._applied_by_leaders(), default=0)
         pauses = {}
         for node, replica in self._replicas.items():
-            if replica.behind_since_ns is not None:
+            if replica.behind_since_ns is not None and is_promised(self._withdrawn, REPLICATION, node):
                 since_ns = max(quiet_ns, replica.behind_since_ns)
                 missing = newest - replica.applied
                 pauses[node] = Pause(since_ns, replica.polled_ns, quiet_ns, replica.advanced, missing, node=node)
         return pauses
+
+    @property
+    def why_unchecked(self) -> str:
+        if not self._has_fixed_members:
+            return "the membership changed"
+        if behind := [node for node, pause in self.pauses().items() if pause.length_s >= 1] or [*self.stalls]:
+            return f"{', '.join(behind)} stayed behind, but that was no proof"
+        return "" if self._has_compared else "status() shows no single leader with applied indexes"
 
     def _applied_by_leaders(self) -> list[int]:
         return [replica.applied for replica in self._replicas.values() if replica.role == LEADER]

@@ -37,6 +37,7 @@ from raftstorm.checkers.fault_effects import CRASHES, Effect, effects_of
 from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
 from raftstorm.checkers.operations.operation import REMOVALS, Operation, is_read_only, operation
 from raftstorm.checkers.operations.transaction_conditions import CONDITIONS
+from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY, is_promised
 
 NO_RECOVERY: Final = "no-recovery"
 STUCK_NODE: Final = "stuck-node"
@@ -64,6 +65,13 @@ class RecoveryTerms(msgspec.Struct, frozen=True):
     """True if the run tried every kind of operation after its faults. Releases before 0.9 only read."""
     built_in: tuple[str, ...] = ()
     """The workloads whose probes must take effect. Releases before 0.10 did not wait for that."""
+    limit_source: str = "run.json"
+    failover_s: float | None = None
+    failover_source: str = "--failover-timeout"
+    withdrawn: dict[str, str] = {}
+    """The entries of what is not promised (checkers/promises.py), each with its source."""
+    has_class: bool = True
+    """False for a built-in system, whose user can change the limits only with options."""
 
 
 class Kind(NamedTuple):
@@ -156,7 +164,9 @@ class Silences:
         """When the latest request of each kind that took effect was sent."""
         self._polled_roles: dict[str, str | None] = {}
         self._standbys = Standbys(self._polled_roles)
-        self.tolerance = Tolerance(nodes, self._roles, self._polled_roles, terms.limit_s)
+        self.tolerance = Tolerance(
+            nodes, self._roles, self._polled_roles, terms.failover_s, terms.limit_s, terms.withdrawn
+        )
         self._harmful = {Effect.DAMAGES_FILES} if terms.durable else {Effect.DAMAGES_FILES, *CRASHES}
         self._nemesis: dict[str | None, list[Event]] = {}
         """By fault id. A fault that cannot have destroyed data is dropped when it has been healed."""
@@ -185,6 +195,18 @@ class Silences:
     # What must work, and what does not.
 
     def is_required(self, service: Service) -> bool:
+        return self._is_promised(service) and self._has_worked(service)
+
+    def _is_promised(self, service: Service) -> bool:
+        return is_promised(self._terms.withdrawn, NODE_RECOVERY if service.node else RECOVERY, service.node)
+
+    def _counts(self, service: Service, silence: Silence) -> bool:
+        """If the whole system need not recover, a node is not blamed for what no other node serves either."""
+        whole = service._replace(node=None)
+        is_shared = RECOVERY in self._terms.withdrawn and not self.has_served(whole, silence.since_ns)
+        return self.is_required(service) and not is_shared
+
+    def _has_worked(self, service: Service) -> bool:
         if service.key is not None:
             if service.kind and self._is_full(service):
                 return False
@@ -234,7 +256,7 @@ class Silences:
         # Polls count only if every node answered them at first: a standby may report no status although it is healthy.
         silences = dict(self._failed_polls) if self._up_before_faults.issuperset(self._nodes) else {}
         for service in self._failed_requests if of_keys is None else (*self._worked, *self._recently_failed, *of_keys):
-            if (silence := self._silence(service)) and self.is_required(service):
+            if (silence := self._silence(service)) and self._counts(service, silence):
                 last_failed_poll_ns = silences[service].until_ns if service in silences else 0
                 silences[service] = replace(silence, until_ns=max(silence.until_ns, last_failed_poll_ns))
         return silences
@@ -258,9 +280,11 @@ class Silences:
         return f"a fault may have destroyed data on {', '.join(sorted(damaged))}" if damaged else None
 
     @property
-    def must_tolerate_loss(self) -> bool:
-        """False if a node may be unable to rejoin by itself, or if nodes hold different data."""
-        return not (self._terms.assisted or self.is_sharded or self.damaged_nodes(0, inf))
+    def failover_excuse(self) -> str:
+        """Why the loss of a node may stop writes although failover is promised."""
+        if self.is_sharded:
+            return "the system has replication groups"
+        return "a fault may have destroyed a node's data" if self.damaged_nodes(0, inf) else ""
 
     def damaged_nodes(self, from_ns: int, until_ns: float) -> set[str]:
         """Returns the nodes that may have lost synced data to a fault in this period."""
@@ -289,7 +313,7 @@ class Silences:
         service, is_up = Service(node), role not in (None, UNAVAILABLE)
         if is_up:
             self._failed_polls.pop(service, None)
-        elif not self.has_served(service, time_ns):
+        elif self._is_promised(service) and not self.has_served(service, time_ns):
             first = Silence(time_ns, time_ns, time_ns, self._served_ns.get(service, 0))
             silence = self._failed_polls.setdefault(service, first)
             silence.until_ns = max(silence.until_ns, time_ns)
@@ -389,7 +413,7 @@ class Silences:
             elif quiet_ns is not None and all(self.has_served(each, quiet_ns) for each in services):
                 self._full_keys[update] = template
         # An error of the primary, unlike that of a standby or of one of several equals, leaves no other node to try.
-        is_primary = not is_standby and not self.is_required(Service(event.node, kind))
+        is_primary = not is_standby and not self._has_worked(Service(event.node, kind))
         for service in services:
             if is_standby and service.node is not None and not (is_before_faults and service.kind):
                 self._record_answer([service], invoke, event)
@@ -417,6 +441,8 @@ class Silences:
             # Nobody tried for a long time, and no poll follows this service, so it may have worked meanwhile.
             self._keep_if_overdue(service, silence)
             silence = silence.restarted(event.time)
+        if service.node and RECOVERY in self._terms.withdrawn and not self._counts(service, silence):
+            silence = silence.restarted(invoke.time)  # its time begins once another node serves
         self._failed_requests[service] = self._recently_failed[service] = silence
         # A request that was sent before the silence began does not extend it: others may have been served since.
         if invoke.time >= silence.since_ns:
@@ -435,5 +461,5 @@ class Silences:
     def _keep_if_overdue(self, service: Service, silence: Silence) -> None:
         """A silence of the cluster or of a node is not kept, since it may span a pause of the load. Its parts are."""
         is_timed = self.quiet.since_ns is not None and not self._terms.assisted and (service.kind or service.key)
-        if is_timed and silence.length_s >= self._terms.limit_s and self.is_required(service):
+        if is_timed and silence.length_s >= self._terms.limit_s and self._counts(service, silence):
             self.was_overdue.setdefault(service, silence)

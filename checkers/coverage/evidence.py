@@ -30,7 +30,7 @@ from raftstorm.checkers.cluster.responses import NOT_CONNECTED, error_code, is_r
 from raftstorm.checkers.cluster.silences import Service
 from raftstorm.checkers.cluster.version_changes import assess_changes
 from raftstorm.checkers.coverage.gaps import CoverageNote, list_names, unread_gap
-from raftstorm.checkers.coverage.recovery_gaps import assess_recovery
+from raftstorm.checkers.coverage.recovery_gaps import assess_recovery, undecided_failover
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.coverage.unread_writes import unread_writes
 from raftstorm.checkers.events import FINAL_RESTART, EventType
@@ -39,6 +39,7 @@ from raftstorm.checkers.invariants.failover_time import longest_vacancies
 from raftstorm.checkers.invariants.final_recovery import track_silences
 from raftstorm.checkers.invariants.outages import NS, longest_gap
 from raftstorm.checkers.operations.key_access import read_keys, written_keys
+from raftstorm.checkers.promises import CONVERGENCE, FAILOVER, NODE_RECOVERY, is_promised, withdrawal_line
 from raftstorm.checkers.replica_agreement import convergence_time_s
 from raftstorm.checkers.verdict import Gap
 
@@ -182,6 +183,7 @@ def _nodes_reached(recording: Recording, run: RunOutline, silent: Collection[str
         gaps.append(_unreached_gap(unreached, error, run))
     if unused:
         gaps.append(Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused)))
+    gaps += _nodes_without_data({node: requests_to[node] for node in rejecting})
     gaps += _refusing_nodes(recording, run, {node: requests_to[node] for node in serving}, silent)
 
     every_node = "every node" if running <= set(run.client_nodes) else "every node that serves them"
@@ -205,9 +207,10 @@ def _neglected_nodes(history: History, run: RunOutline) -> Iterator[Gap]:
             reached["update" if is_write(op) else "read"][second].add(node)
             if op.done_ns - op.invoke.time >= NS:
                 hanging.update((node, each) for each in range(second, min(op.done_ns, run.main[1]) // NS + 1))
+    used = {node for by_second in reached.values() for nodes in by_second.values() for node in nodes}
     found = [
         f"{node} got no {access} from {seconds[0]} s to {seconds[-1] + 1} s"
-        for node in dict.fromkeys(run.client_nodes)
+        for node in sorted(used)  # the others are unused or unreached
         for access, by_second in reached.items()
         if len(seconds := _longest_absence(node, by_second, hanging)) >= NEGLECTED_S
     ]
@@ -219,6 +222,13 @@ def _neglected_nodes(history: History, run: RunOutline) -> Iterator[Gap]:
 def _longest_absence(node: str, by_second: Mapping[int, set[str]], hanging: set[tuple[str, int]]) -> list[int]:
     periods = groupby(by_second, key=lambda second: node in by_second[second] or (node, second) in hanging)
     return max((list(seconds) for is_reached, seconds in periods if not is_reached), key=len, default=[])
+
+
+def _nodes_without_data(rejected: Mapping[str, Sequence[Operation]]) -> Iterator[Gap]:
+    for node, requests in rejected.items():
+        if failed := [op for op in requests if op.invoke.final and not is_redirected(op)]:
+            text = f"The final reads waited in vain for {node} ({_commonest_error(failed)})."
+            yield Gap("unread-nodes", f"{text} If it holds no data, set {withdrawal_line(CONVERGENCE, [node])}.")
 
 
 def _has_answered(requests: Sequence[Operation], *, is_running: bool) -> bool:
@@ -264,7 +274,12 @@ def _refusing_nodes(
         is_available = node not in last_polls or is_up(last_polls[node])
         advice = "" if is_available else " It was still unavailable at the end: see its log."
         text = f"{node} failed {requests} after {occasion} ({_commonest_error(final)}).{advice}"
-        yield Gap("unrecovered-node", text, harmless=is_available, count=1)
+        yield Gap(
+            "unrecovered-node",
+            text,
+            harmless=is_available or not is_promised(run.withdrawn, NODE_RECOVERY, node),
+            count=1,
+        )
 
 
 def _commonest_error(operations: Iterable[Operation]) -> str:
@@ -278,8 +293,11 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
     had_faults = any(event.fault is not None and event.type is EventType.OK for event in recording.history.nemesis)
     remedy = "lengthen your faults" if run.chosen_faults else "raise --nemesis-interval and --time-limit"
     advice = f"Faults must hit the leader for longer than its election timeout: {remedy}."
-    vacancies = _long_vacancies(recording, remedy)
-    yield from vacancies.values()
+    vacancies = _long_vacancies(recording, run, remedy)
+    if not run.simulated and (outage := undecided_failover(track_silences(recording, run))):
+        yield outage
+    elif is_promised(run.withdrawn, FAILOVER):
+        yield from vacancies.values()
     if "" in groups:  # the system declares no groups
         if len(leaders := groups[""].usual_leaders) > 1:
             yield Gap("undeclared-groups", f"{len(leaders)} nodes led without any fault. {DECLARE_GROUPS}")
@@ -301,15 +319,16 @@ def _failovers(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         yield Gap("undisturbed-leader", text, count=len(unchanged))
 
 
-def _long_vacancies(recording: Recording, remedy: str) -> dict[str, Gap]:
+def _long_vacancies(recording: Recording, run: RunOutline, remedy: str) -> dict[str, Gap]:
     """Returns a gap for each group that may be unable to fail over. Only the user knows how long that may take."""
     history, gaps = recording.history, {}
     for vacancy in longest_vacancies(history.operations, injected_faults(history.nemesis), recording.statuses):
         if vacancy.seconds >= LONG_OUTAGE_S:
+            setting = "--max-outage" if vacancy.group or run.simulated else "failover_timeout_s"
             where = f" in group {vacancy.group}" if vacancy.group else ""
             text = (
                 f"No node was seen to take over{where} while the leader {vacancy.leader} was away for "
-                f"{vacancy.seconds:.0f} s. If one should have, --max-outage makes that a failure; otherwise {remedy}."
+                f"{vacancy.seconds:.0f} s. If one should have, {setting} sets its limit; otherwise {remedy}."
             )
             gaps[vacancy.group] = Gap("undisturbed-leader", text)
     return gaps

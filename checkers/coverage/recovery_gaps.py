@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
+from math import inf
 from typing import Final
 
 from raftstorm.checkers.checker import Recording
@@ -26,6 +27,7 @@ from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.final_recovery import describe_outage, name_kinds, outages
+from raftstorm.checkers.promises import RECOVERY
 from raftstorm.checkers.verdict import Gap
 
 UNRECOVERED: Final = "unrecovered-node"
@@ -42,16 +44,19 @@ def assess_recovery(recording: Recording, run: RunOutline, silences: Silences) -
     yield from _unrecovered(recording, run, silences, run.final_reads_ns)
     if not silences.is_any_overdue:
         yield from _lasting_errors(recording.history, run, silences)
-    if silences.must_tolerate_loss and run.recovery is not None:
-        yield from _untolerated_loss(silences, run.recovery.limit_s)
 
 
-def _untolerated_loss(silences: Silences, limit_s: float) -> Iterator[Gap]:
-    suspicious = [loss for loss in silences.tolerance.failures if loss.stopped_s >= loss.suspicious_s]
-    if suspicious and all(min(loss.stopped_s, loss.quiet_s) < limit_s for loss in suspicious):
-        text = max(suspicious, key=lambda loss: loss.stopped_s).describe()
-        advice = f"To find out, hold that fault for over {limit_s:g} s, after as long without any."
-        yield Gap("lost-tolerance", f"A node may not have rejoined: {text}. {advice}", count=len(suspicious))
+def undecided_failover(silences: Silences) -> Gap | None:
+    """Warns of the longest time for which the loss of one node stopped writes, if no such time is an anomaly."""
+    tolerance = silences.tolerance
+    if not tolerance.outages or tolerance.violations or silences.failover_excuse:
+        return None
+    text = max(tolerance.outages, key=lambda loss: loss.stopped_s).describe()
+    advice = "To make that a failure, set failover_timeout_s to the time within which writes must resume."
+    if tolerance.limit_s < inf:
+        quiet = f"after {tolerance.catch_up_s:g} s without any"
+        advice = f"To check failover, hold that fault for over {tolerance.limit_s:g} s, {quiet}."
+    return Gap("lost-tolerance", f"{text[0].upper()}{text[1:]}. {advice}", count=len(tolerance.outages))
 
 
 def _never_worked(history: History, silences: Silences) -> Iterator[Gap]:
@@ -88,7 +93,8 @@ def _unrecovered(recording: Recording, run: RunOutline, silences: Silences, sinc
         elif not silences.is_any_overdue:
             advice = f"Replay it to see whether {node or 'the system'} is stuck or only slow."
             yield Gap(UNRECOVERED, f"{text}. The run ended before the recovery limit. {advice}", False, count=1)
-    if not failed and not silences.is_any_overdue and run.recovery is not None and run.recovery.probed:
+    terms = run.recovery
+    if not failed and not silences.is_any_overdue and terms and terms.probed and RECOVERY not in terms.withdrawn:
         yield from _worked_again(silences, silences.quiet.since_ns or 0)
 
 

@@ -86,6 +86,10 @@ class RunOutline:
     def overloaded(self) -> bool:
         return self.delay is not None and self.delay.overloaded
 
+    @property
+    def withdrawn(self) -> Mapping[str, str]:
+        return self.recovery.withdrawn if self.recovery else {}
+
     def was_overloaded(self, from_ns: int, until_ns: int) -> bool:
         """Returns whether overload may explain what did not happen in this period."""
         if self.delay is None or self.delay.by_second is None or not self.overloaded:

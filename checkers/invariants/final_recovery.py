@@ -6,8 +6,8 @@ Requests show a service, such as one node's writes, to be *silent* (cluster/sile
 1. The user's limit, --max-recovery, applies from the healing to the final restart. No group may stay leaderless, or
    keep several leaders, for that long.
 2. Unless step 1 found a leaderless group, the system's own limit applies. No group may stay leaderless at the end, and
-   no service may be silent without a fault, for that long. Nor may a loss of one node that was tolerated before stop
-   writes (cluster/tolerance.py), or a server hang so that the healing fails.
+   no service may be silent without a fault, for that long. Nor may a server hang so that the healing fails.
+   If all that recovers, the loss of one node must not have stopped writes for too long (cluster/tolerance.py).
 
 A run tries for the whole limit (harness/run/driver/recovery_wait.py). If it ended sooner, or the failure has an excuse,
 this checker finds nothing, and coverage/recovery_gaps.py reports the missing evidence.
@@ -44,6 +44,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS
+from raftstorm.checkers.promises import AWAY, RECOVERY
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 Polls = Sequence[Mapping[str, Any]]
@@ -73,7 +74,8 @@ def check_final_recovery(
         end_ns = next((event.time for event in nemesis if event.f == FINAL_RESTART), inf)
         anomalies += _find_leaderless_groups(recording, max_recovery_s, start=healed, end_ns=end_ns, unpolled_s=0)
         anomalies += _find_several_leaders(recording, max_recovery_s, start=healed, end_ns=end_ns)
-    is_cluster_reported = any(anomaly.kind == NO_RECOVERY for anomaly in anomalies)
+    is_promised = run.recovery is None or RECOVERY not in run.recovery.withdrawn
+    is_cluster_reported = is_promised and any(anomaly.kind == NO_RECOVERY for anomaly in anomalies)
     if healed is not None and run.recovery is not None and not is_cluster_reported:
         anomalies += _check_system_limit(recording, run, healed, crashed)
     if not anomalies:
@@ -93,7 +95,7 @@ def check_final_recovery(
 def _check_system_limit(
     recording: Recording, run: RunOutline, healed: Event, crashed: Collection[str]
 ) -> list[Anomaly]:
-    """Returns the leaderless groups, or else the overdue services, or else a loss that is no longer tolerated."""
+    """Returns the leaderless groups, or else the overdue services, or else a failover that did not happen."""
     assert run.recovery is not None
     limit_s = run.recovery.limit_s
     restarts = [event for event in recording.history.nemesis if event.f == FINAL_RESTART]
@@ -101,11 +103,10 @@ def _check_system_limit(
     if run.recovery.assisted and (run.final_reads_ns or 0) < start.time:
         return []  # the system needs the hook before the final reads to recover, and the run ended without it
     silences = track_silences(recording, run)
-    if leaderless := list(_find_leaderless_groups(recording, limit_s, start=start, end_ns=inf, unpolled_s=POLL_GAP_S)):
+    leaderless = list(_find_leaderless_groups(recording, limit_s, start=start, end_ns=inf, unpolled_s=POLL_GAP_S))
+    if leaderless and RECOVERY not in run.recovery.withdrawn:
         return [] if crashed or silences.excuse(CLUSTER) else leaderless
-    return _overdue(recording, run, silences, healed, crashed) or (
-        [] if crashed else _lost_tolerance(silences, limit_s)
-    )
+    return _overdue(recording, run, silences, healed, crashed) or ([] if crashed else _missing_failover(silences))
 
 
 def _overdue(
@@ -135,17 +136,16 @@ def _overdue(
     return report(at_end, silences.current()) or report(earlier, earlier)
 
 
-def _lost_tolerance(silences: Silences, limit_s: float) -> list[Anomaly]:
-    return [
-        Anomaly(
-            kind=NO_RECOVERY,
-            text=f"{loss.describe()}. No fault had been active for {loss.quiet_s:.0f} s before; "
-            f"the limit is {limit_s:g} s",
-            details={"time": loss.since_ns, "until": loss.until_ns, "first_failed": loss.since_ns, "error": loss.error},
-        )
-        for loss in silences.tolerance.failures
-        if min(loss.stopped_s, loss.quiet_s) >= limit_s and silences.must_tolerate_loss
-    ][:1]
+def _missing_failover(silences: Silences) -> list[Anomaly]:
+    if not silences.tolerance.violations or silences.failover_excuse:
+        return []
+    loss = silences.tolerance.violations[0]
+    before = (
+        "It was the first fault" if loss.quiet_s == inf else f"No fault had been active for {loss.quiet_s:.0f} s before"
+    )
+    text = f"{loss.describe()}. {before}; the limit is {silences.tolerance.limit_s:g} s"
+    times = {"time": loss.since_ns, "until": loss.until_ns, "first_failed": loss.since_ns}
+    return [Anomaly(kind=NO_RECOVERY, text=text, details={**times, "error": loss.error, AWAY: loss.node})]
 
 
 def _find_hung_nodes(recording: Recording, run: RunOutline) -> Iterator[Anomaly]:

@@ -6,12 +6,14 @@ import json
 import os
 import shlex
 import shutil
+from collections import Counter
 from pathlib import Path
 from typing import Final
 
 import click
 import msgspec
 
+from raftstorm.checkers.promises import withdrawal_line
 from raftstorm.harness.backends.compose import Project, read_project
 from raftstorm.harness.backends.compose.cli import ALL_PROFILES, discover_overrides, resolve
 from raftstorm.harness.backends.compose.images import dockerignore_advice
@@ -38,8 +40,8 @@ class MySystem(Client):
     client_ports = {ports}
     # Exceptions that guarantee that an operation had no effect. If in doubt, leave them out.
     definite_errors = ()
-    # The same for rejections by a node that is not the leader. Most clients then look for the leader.
-    not_leader_errors = ()
+    # The same for rejections by a node that is not the leader. Most requests then go to the leader.
+    not_leader_errors = (){failover}
 
     def connect(self):
         """Connect to self.host and self.port within self.timeout seconds. Turn retries off, unless they are safe."""
@@ -132,7 +134,7 @@ from raftstorm.client import Client
 class MyApplication(Client):
     read_modes = ("eventual",)  # the work may finish after the response
     convergence_timeout_s = 30  # how long it may pause, until workers have reconnected and jobs are redelivered
-    # idempotent = True  # if the application recognises a repeated request, raftstorm repeats some
+    # idempotent = True  # if the application recognises a repeated request, raftstorm repeats some{failover}
 
     def connect(self):
         self.opener = build_opener(ProxyHandler({{}}))
@@ -163,7 +165,7 @@ from raftstorm.client import ProgramClient
 class MySystem(ProgramClient):
     {program}
     client_ports = {ports}
-    {operations}
+    {operations}{failover}
     # A broker has "enqueue", "receive" and "acknowledge", or "publish" and "poll". See `raftstorm docs brokers`.
 '''
 
@@ -195,6 +197,9 @@ Fill in system.py, then run:
 
 To test every night on GitHub, copy the recipe. `raftstorm docs nightly` has its settings, and other CI systems:
   mkdir -p .github/workflows && cp {recipe} .github/workflows/nightly.yml"""
+FAILOVER: Final = """
+    # Writes must resume within this time while any one node of a replicated role is away. `doctor` suggests a value.
+    failover_timeout_s = 60  # remove this line if the system does not fail over"""
 ADVICE: Final = "Correct any wrong guess in the `services` line of raftstorm.toml."
 BLOCK_OUTBOUND: Final = "block-outbound = true  # remove this line if the services must reach anything outside the test"
 SERVICES_COMMENT: Final = '# These services or roles get faults. To choose where clients connect, write "NAME:PORT".'
@@ -232,7 +237,9 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     if not project.selected:  # the nodes were inferred, so write them down for the user to correct
         service_entries = [*_inferred_entries(project, topology, with_ports=is_application), *service_entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
-    system = _system_file(client, ports, is_service=client_service is not None, is_application=is_application)
+    system = _system_file(
+        client, ports, _failover_lines(topology), is_service=client_service is not None, is_application=is_application
+    )
     files = {"system.py": system, **_option_files(project, overrides, service_entries)}
     if all(Path(name).exists() for name in files):
         raise BadInput("system.py, raftstorm.toml and night.toml already exist: remove them to start again.")
@@ -254,13 +261,20 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
 
 
-def _system_file(client: str | None, ports: str, *, is_service: bool, is_application: bool) -> str:
+def _failover_lines(topology: Topology) -> str:
+    sizes = Counter(node.role for node in topology)
+    pairs = [role for role, size in sizes.items() if size == 2]
+    exception = f"\n    {withdrawal_line('failover', pairs)}  # one of two nodes may need the other" if pairs else ""
+    return FAILOVER + exception if max(sizes.values()) >= 3 else ""
+
+
+def _system_file(client: str | None, ports: str, failover: str, *, is_service: bool, is_application: bool) -> str:
     """Returns the text of system.py: the settings of a client program if one is named, or else a Python template."""
     if not client:
-        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports)
+        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports, failover=failover)
     program = f"{'service' if is_service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
     operations = APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS
-    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations)
+    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations, failover=failover)
 
 
 def _overrides(path: str, named: tuple[str, ...]) -> list[str]:

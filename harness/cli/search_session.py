@@ -18,6 +18,7 @@ from typing import Any
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.promises import never_checked
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
 from raftstorm.harness.errors import BadInput, CannotRun
@@ -362,6 +363,8 @@ class RealSession(Session):
     def _hints(self) -> Iterator[str]:
         if avoided := avoided_in(self.explorer.totals.real):
             yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
+        if unchecked := never_checked([run.promises for run in self.explorer.totals.real]):
+            yield f"promises that no run checked: {plain(', '.join(unchecked), 600)}"
         if self.verdict is Verdict.INVALID:
             return
         if coverage := add_up(self.explorer.totals.real).coverage():

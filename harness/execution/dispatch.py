@@ -90,7 +90,8 @@ def _unused_attributes(plan: Plan) -> Iterator[str]:
     users = dict(ATTRIBUTE_USERS)
     declared = traits(plan.system)
     # Otherwise the final reads of every workload use this timeout, or it sets the recovery limit.
-    if convergent_mode(plan) is None and declared.convergence_timeout_s <= declared.startup_timeout_s:
+    longest_s = max(declared.convergence_timeout_s, Traits.convergence_timeout_s)  # a lower one replaces the default
+    if convergent_mode(plan) is None and longest_s <= declared.startup_timeout_s:
         users["convergence_timeout_s"] = (session.Queues,)
     for name, protocols in users.items():
         default = getattr(Traits(), name)

@@ -28,6 +28,7 @@ from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.history import History
+from raftstorm.checkers.promises import NO_CRASHES, is_promised
 from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.harness import plugins
@@ -60,6 +61,7 @@ from raftstorm.harness.run.checking.missing_files import HISTORY, file_sizes
 from raftstorm.harness.run.checking.recorded_system import record_system
 from raftstorm.harness.run.config.clock_drift import verify_drift
 from raftstorm.harness.run.config.plan import Plan, supported_variants
+from raftstorm.harness.run.config.stated_promises import unawaited_nodes, withdrawals
 from raftstorm.harness.run.driver.coordinator import Coordinator, Environment
 from raftstorm.harness.run.driver.final_restart import RestartFailed
 from raftstorm.harness.run.driver.readiness import wait_leader
@@ -186,13 +188,20 @@ class _Servers:
         self.display.echo(f"server crashed {text}")
         self.control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})
         self.run_file.save(exits=msgspec.to_builtins(self.watcher.exits))
+        if not is_promised(withdrawals(self.plan), NO_CRASHES, crash.node):
+            with suppress(ServerEnded):  # that is its next crash
+                await self._restart(crash.node)
+            return
         if crash.node in self._crashed:
             self.run_file.save(crash_loop=crash.node)
             raise CannotRun(f"The run ended early, because {crash.node} keeps crashing.")
         self._crashed.add(crash.node)
         end_main_phase()
-        if not self.watcher.is_held(crash.node):  # otherwise an active fault starts it when it heals
-            await start_node(self.system, self._nodes[crash.node])
+        await self._restart(crash.node)
+
+    async def _restart(self, name: str) -> None:
+        if not self.watcher.is_held(name):  # otherwise an active fault starts it when it heals
+            await start_node(self.system, self._nodes[name])
 
 
 class Runner:
@@ -333,6 +342,8 @@ class Runner:
             with self._phase("keeping traffic"):
                 await capture.start()
         monitor = self._create_monitor(world, cluster, status_file)
+        if len(unawaited := unawaited_nodes(self._plan)) < len(cluster.nodes):  # the cluster must still form
+            monitor.unawaited = unawaited
         self._progress.leader = lambda: _describe_leader(monitor)
         servers = _Servers(
             self._plan, self._system, world, cluster, monitor, self._run_file, self._display, self._control

@@ -23,7 +23,7 @@ from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.run.config.loading import normalize
 from raftstorm.harness.run.stored_code import Origin, sign
 from raftstorm.results.analysis.same_failure import Sighting
-from raftstorm.results.storage.store import write_atomically
+from raftstorm.results.storage.store import RunFolder, write_atomically
 
 ROOT: Final = Path("results/explore")
 SETTINGS_FILE: Final = "explore.json"
@@ -111,4 +111,8 @@ def list_searches(root: Path) -> list[Path]:
 def open_search(folder: Path) -> SearchStore:
     if not (folder / SETTINGS_FILE).exists():
         raise BadInput(f"{folder} is not a search directory: it has no {SETTINGS_FILE}.")
-    return SearchStore(folder, read_settings(folder / SETTINGS_FILE, SearchSettings, REAL_FORMAT))
+    settings = read_settings(folder / SETTINGS_FILE, SearchSettings, REAL_FORMAT)
+    if settings.real:
+        for run in folder.glob("runs/*"):
+            settings.options.update(RunFolder(run).implied_options(settings.version))
+    return SearchStore(folder, settings)

@@ -182,6 +182,8 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     windows: dict[str, int] = {}
     """How often a simulated node entered each window, which is a step of a protocol such as an election (key WINDOW),
     and how often it was interrupted there (key WINDOW:INTERRUPTION)."""
+    promises: dict[str, bool] = {}
+    """On real nodes, whether the run checked each promise."""
     reach: Reach | None = None
     """The figures of a run on real nodes."""
 

@@ -9,6 +9,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.machine_load import CpuUse
@@ -73,6 +74,7 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
         failures=flatten_groups(_merge_symptoms_of_bug(groups, run.schedule, same) if run.schedule else groups),
         faults=tuple(row["kind"] for row in verdict.get("faults", ()) if row["effective"]),
         missing_faults=_missing_faults(verdict),
+        promises=were_checked(stored.promises),
         recurred=bool(same) if run.schedule else None,
         circumstances=tuple(dict.fromkeys(circumstances)),
         figures={} if starved or run.schedule or run.search else extract_metrics(verdict),

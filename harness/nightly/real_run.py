@@ -31,6 +31,7 @@ from typing import IO, Any, Final, NamedTuple
 
 import msgspec
 
+from raftstorm.checkers.promises import checked_in_any
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.batch.machine_load import CpuMeter
@@ -291,15 +292,16 @@ def _search_entries(
             file.parent.rename(run.folder)
         return [_entry_without_verdict(run, child)]
     summary = msgspec.json.decode(child.last_output, type=dict[str, Any])
+    promises = checked_in_any([outcome.promises for outcome in outcomes])
     if kept := kept_runs(open_search(_search_folder(run)), outcomes):
-        return _store_kept_runs(run, kept, child.lag_ms)
+        return [msgspec.structs.replace(each, promises=promises) for each in _store_kept_runs(run, kept, child.lag_ms)]
     totals = SearchTotals()
     for outcome in outcomes:
         totals.add(outcome)
     checkers = [{"checker": "search", "reason": totals.inconclusive_reason}]
     verdict = {"verdict": totals.verdict.value, "checkers": checkers, "anomalies": []}  # as in a run's verdict.json
     entry = verdict_entry(_with_recorded_version(run, summary), verdict)
-    return [msgspec.structs.replace(entry, command=_search_command_for_user(run, search))]
+    return [msgspec.structs.replace(entry, command=_search_command_for_user(run, search), promises=promises)]
 
 
 def _store_kept_runs(run: PlannedRun, kept: Sequence[KeptRun], lag_ms: float) -> list[JournalEntry]:

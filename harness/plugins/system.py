@@ -347,6 +347,12 @@ class Traits:
     convergence_timeout_s: float = 30.0
     """How long accepted work may pause, and nodes may take to agree, if the system has no linearizable reads. Also
     how long a queue may take to redeliver a message."""
+    failover_timeout_s: float | None = None
+    """If it is set, writes resume within this time while any one node of a replicated role is away."""
+    needs_majority: bool = False
+    """True if that does not hold for a role of two nodes."""
+    not_promised: Sequence[str] = ()
+    """The promises that the system does not make, as NAME, NAME@NODE or NAME@ROLE."""
     default_backend: str | None = None
     """The backend of `--cluster auto`, if it should not depend on whether Docker is available."""
     client_only: bool = False

@@ -68,6 +68,8 @@ def digests_of(plan: Plan) -> dict[str, str]:
     """Returns those fields of a fingerprint that cannot be derived from the rest of run.json."""
     options, defaults = plan.experiment.stored_options(), Experiment().stored_options()
     ignored = {*_NOT_THE_TEST, *explicit_options(options), "swarm", *(_FOR_RANDOM_FAULTS if plan.script else ())}
+    if not plan.experiment.failover_timeout:  # 0 is what release 0.10 implied
+        ignored.add("failover-timeout")
     test = {key: value for key, value in options.items() if key not in ignored and value != defaults[key]}
     _, *tables = write_script(plan.script or Script()).strip().split("\n\n")
     client = Path(split(plan.experiment.system)[0])

@@ -183,6 +183,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
     found: SearchFinding | None = None
     survey: SurveyTable | None = None
+    promises: dict[str, bool] = {}
+    """Whether the run, or any run of its search, checked each promise."""
     faults: tuple[str, ...] = ()
     """The kinds of fault that took effect."""
     missing_faults: tuple[str, ...] = ()

@@ -132,7 +132,7 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     blocks = [f"## raftstorm nightly: {text_summary.headline(result, comparison)}", f"{format_counts(result.runs)}."]
     if gaps := result.coverage_gaps():
         blocks.append(f"**Not fully checked:** {escape('; '.join(gaps))}.")
-    if uncovered := result.uncovered_assertions(MAX_DETAILED):
+    if uncovered := result.coverage_note(MAX_DETAILED):
         blocks.append(f"**Coverage:** {escape(uncovered)}")
     blocks += map(escape, text_summary.git_problems(result))
     _, absent, regressions = text_summary.summary_rows(comparison)

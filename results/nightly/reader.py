@@ -10,6 +10,7 @@ from typing import Final, TypeVar
 
 import msgspec
 
+from raftstorm.checkers.promises import never_checked
 from raftstorm.checkers.servers.assertions import describe_uncovered
 from raftstorm.results.nightly.journal_entry import Bisection, JournalEntry, Outcome, is_checked, run_id
 from raftstorm.results.nightly.reproductions import Reproduction, find_reproduction
@@ -77,6 +78,15 @@ class NightlyResult:
     def uncovered_assertions(self, limit: int | None = None) -> str | None:
         """Returns a sentence about the assertions that held in no run. They do not fail the result."""
         return describe_uncovered(self.assertions, limit)
+
+    def coverage_note(self, limit: int | None = None) -> str:
+        """Says which promises no run of their system checked, and which assertions held in none."""
+        by_system: dict[str, list[dict[str, bool]]] = {}
+        for run in self.runs:
+            by_system.setdefault(run.tested.name or run.tested.system, []).append(run.promises)
+        unchecked = {system: ", ".join(never_checked(runs)) for system, runs in by_system.items()}
+        notes = [f"No run of {system} checked these promises: {names}." for system, names in unchecked.items() if names]
+        return " ".join(filter(None, [self.uncovered_assertions(limit), *notes]))
 
     def coverage_gaps(self) -> list[str]:
         """Lists the reasons why this result cannot pass even if nothing failed."""

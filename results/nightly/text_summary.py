@@ -69,7 +69,7 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
         if reasons := inconclusive_reasons(result):
             most_frequent, _ = reasons[0]
             lines.append(f"Reason: {most_frequent}")
-    if uncovered := result.uncovered_assertions(MAX_OTHER_ROWS):
+    if uncovered := result.coverage_note(MAX_OTHER_ROWS):
         lines.append(f"Coverage: {plain(uncovered, 400)}")
     lines += _align(rows)
     lines += git_problems(result)

@@ -33,6 +33,7 @@ from raftstorm.results.storage.errors import StoreError, TooNew
 from raftstorm.results.storage.format_versions import unsupported_format
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import to_json
+from raftstorm.results.storage.untrusted_values import mapping, mappings
 
 if TYPE_CHECKING:
     from raftstorm.checkers.history import History
@@ -89,7 +90,18 @@ class RunFolder:
         run = _read_object(self.path / "run.json")
         if message := unsupported_format(f"The run {self.name}", run.get("format"), FORMAT, run.get("version")):
             raise TooNew(message)
+        if isinstance(run.get("options"), dict):
+            run["options"] |= self.implied_options(run.get("version"))
         return run
+
+    def implied_options(self, version: object) -> dict[str, Any]:
+        """Release 0.10 inferred the promise of failover. A run that failed by it counts as having declared it."""
+        with suppress(StoreError):
+            for anomaly in mappings((self.verdict() or {}).get("anomalies")) if version == "0.10.0" else ():
+                details = mapping(anomaly.get("details"))
+                if "first_failed" in details and "last_served" not in details:  # other outages have both or neither
+                    return {"failover-timeout": 0}
+        return {}
 
     def verdict(self) -> dict[str, Any] | None:
         """Reads verdict.json, or returns None if the run was not checked. Raises StoreError."""

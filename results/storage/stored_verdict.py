@@ -14,6 +14,7 @@ from typing import Any, Final, TypeVar, get_args, get_origin
 import msgspec
 from msgspec import Struct, field
 
+from raftstorm.checkers.promises import PromiseRecord
 from raftstorm.checkers.verdict import Gap, Verdict
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.untrusted_values import mapping, whole
@@ -36,6 +37,7 @@ class StoredAnomaly(Struct):
     details: dict[str, Any] = {}
     expected: str = ""
     """The `--expected` pattern that covers the anomaly."""
+    promise: str = ""
 
 
 class CheckerResult(Struct):
@@ -176,6 +178,7 @@ class StoredVerdict(Struct, dict=True):
     other_causes: list[Cause] = []
     anomalies: list[StoredAnomaly] = []
     checkers: list[CheckerResult] = []
+    promises: list[PromiseRecord] = []
     tested: list[str] = []
     gaps: list[Gap] = []
     operations: OperationCounts | None = None

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.promises import Outcome, PromiseRecord
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
 from raftstorm.results.storage.replay_command import replay_command
@@ -74,7 +75,7 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     footer = _footer(verdict, report)
     findings = [*_findings(verdict, verbose=verbose), *_remarks(verdict, verbose=verbose)]
     if verbose:
-        body = ["\n".join(_wrap(findings, columns)), *tables(verdict, columns)]
+        body = ["\n".join(_wrap([*findings, *_promises(verdict)], columns)), *tables(verdict, columns)]
     else:
         # Paths and commands are never wrapped or shortened, so that they can be copied.
         lines_left = MAX_LINES - sum(ceil(len(line) / columns) for line in (status, *footer))
@@ -173,7 +174,7 @@ def _coverage(verdict: StoredVerdict) -> list[Field]:
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     details = verdict.availability
-    yield Field("Checkers", _checkers(verdict), _Priority.LOW)
+    yield from _promises(verdict) if verdict.promises else [Field("Checkers", _checkers(verdict), _Priority.LOW)]
     yield Field("Operations", _operations(verdict.operations), _Priority.LOW)
     yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Priority.LOW)
     yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Priority.VERY_LOW)
@@ -182,6 +183,34 @@ def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
         yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Priority.LOWEST)
     if recovery := availability_text.recovery_text(details):
         yield Field("Recovery", f"{availability_text.RECOVERY_DEFINITION}: {recovery}", _Priority.LOWEST)
+
+
+def _promises(verdict: StoredVerdict) -> Iterator[Field]:
+    """Leaves what does not apply to the report. The reasons for an inconclusive result have lines of their own."""
+    records = {outcome: [each for each in verdict.promises if each.outcome is outcome] for outcome in Outcome}
+    violated, is_valid = records[Outcome.VIOLATED], verdict.verdict == Verdict.VALID
+    # Beside a loss of data or a crash, an outage is hardly by design.
+    advice = f". {violated[0].advice}" if violated and all(each.advice for each in violated) else ""
+    unchecked = [(each.name, "" if each.inconclusive else each.reason) for each in records[Outcome.NOT_CHECKED]]
+    withdrawn = [entry for each in verdict.promises for entry in each.withdrawn.items()]
+    priority = _Priority.VERY_HIGH if is_valid else _Priority.LOW
+    text = _grouped([(each.name, each.limit) for each in violated]) + plain(advice, 600)
+    yield Field("Violated", text, _Priority.ESSENTIAL if advice else _Priority.HIGH)
+    yield Field("Held", _grouped([(each.name, _qualifier(each)) for each in records[Outcome.HELD]]), priority)
+    yield Field("Not checked", _grouped(unchecked), priority)
+    yield Field("Not promised", _grouped(withdrawn))
+
+
+def _qualifier(held: PromiseRecord) -> str:
+    return ", ".join(filter(None, [held.limit, "" if held.inconclusive else held.reason]))
+
+
+def _grouped(notes: Sequence[tuple[str, str]]) -> str:
+    """Formats pairs of a name and a note as in "a, b; c, d (their note)"."""
+    names: dict[str, list[str]] = {}
+    for name, note in notes:
+        names.setdefault(f" ({note})" if note else "", []).append(name)
+    return plain("; ".join(", ".join(own) + note for note, own in names.items()), 2000)
 
 
 def _read_modes(verdict: StoredVerdict) -> Iterator[str]:

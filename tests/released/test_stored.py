@@ -233,7 +233,7 @@ def test_a_run_whose_probes_came_before_its_final_reads_stays_valid(
 @releases_with("runs/untolerated")
 def test_a_run_keeps_its_warning_of_lost_tolerance(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("check", "untolerated", "--results", "runs", "--json") == 0
-    assert "no write succeeded for 12 s while only n2 was away" in str(last_line(capsys)["gaps"])
+    assert "No write succeeded for 12 s while only n2 was away" in str(last_line(capsys)["gaps"])
 
 
 @pytest.mark.processes

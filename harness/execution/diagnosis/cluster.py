@@ -5,6 +5,7 @@ It also measures one failover, and derives from that a pace of faults at which a
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Iterator
 from contextlib import nullcontext, suppress
 from dataclasses import dataclass
@@ -23,6 +24,7 @@ from raftstorm.harness.execution.diagnosis.operations import check_operations
 from raftstorm.harness.execution.diagnosis.roles import check_roles
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
+from raftstorm.harness.execution.node_data import keep_data
 from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s, wait_whole
 from raftstorm.harness.nemesis.leadership import Leadership
 from raftstorm.harness.nemesis.partition import FAULT as PARTITION
@@ -44,14 +46,16 @@ from raftstorm.harness.plugins.system import (
     traits,
 )
 from raftstorm.harness.run.config.plan import Plan, find_limitations
+from raftstorm.harness.run.config.stated_promises import unawaited_nodes
 from raftstorm.harness.run.driver.readiness import describe_status
 from raftstorm.harness.run.driver.status_monitor import FAST_INTERVAL_S, Monitor
 from raftstorm.harness.run.progress import Display, Progress
+from raftstorm.harness.schedules import Script, ScriptedFault, write_script
 from raftstorm.harness.shell.server import log_tail
 from raftstorm.harness.world import World
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.analysis.cause.log_messages import last_error
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import RunFolder, make_folder
 
 APPLY_S: Final = 1.0
 FAULT_S: Final = 0.5
@@ -90,6 +94,8 @@ async def _check_cluster(plan: Plan, cluster: Cluster, folder: RunFolder, report
     monitor = Monitor(  # its callback discards the statuses, because a diagnosis stores none
         world, system, cluster.nodes, lambda _: None, wall_base_ns=world.wall_base_ns, topology=plan.topology
     )
+    if len(unawaited := unawaited_nodes(plan)) < len(cluster.nodes):
+        monitor.unawaited = unawaited
     nodes = {node.name: node for node in cluster.nodes}
     cluster_capabilities = cluster.capabilities(world, system)
 
@@ -97,13 +103,24 @@ async def _check_cluster(plan: Plan, cluster: Cluster, folder: RunFolder, report
         await collect_logs(cluster, system, folder)
         return folder.logs()
 
+    async def keep_run(fault: ScriptedFault) -> str:
+        make_folder(folder.path)
+        folder.save_schedule(write_script(Script((fault,))))
+        for node in cluster.nodes:
+            await keep_data(cluster, node, folder)
+        schedule = shlex.quote(str(folder.path / "schedule.toml"))
+        return (
+            f"a cluster that does not come back may have a bug. Its logs and data are kept in {folder.path}. To repeat "
+            f"this under load, replace `doctor` with `run`, and add --schedule {schedule}"
+        )
+
     passed = True
     monitor.start()
     try:
         watcher = ExitWatcher(world, system, cluster.nodes, monitor)
         health_problem = await complete_startup(world, system, cluster, monitor, watcher)
         async with client_paths(world, plan, cluster.nodes, cluster_capabilities) as (_, capabilities):
-            diagnosis = _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem)
+            diagnosis = _Diagnosis(plan, world, system, nodes, capabilities, monitor, health_problem, keep_run)
             async for check in diagnosis.run(read_logs):
                 report(check)
                 if check.ok is False:  # None means that it was skipped
@@ -138,6 +155,8 @@ class _Diagnosis:
     monitor: Monitor
     health_problem: str | None
     """Why the cluster is unhealthy, if it is. It is updated after each fault."""
+    keep_run: Callable[[ScriptedFault], Awaitable[str]]
+    """Stores the evidence that the cluster did not recover from a fault, and returns a hint."""
 
     async def run(self, read_logs: Callable[[], Awaitable[dict[str, str]]]) -> AsyncIterator[Check]:
         for node in self.nodes.values():
@@ -169,7 +188,9 @@ class _Diagnosis:
             yield await check_failover(self.world, self._view(), capabilities, self.monitor)
             self.health_problem = await self._wait_healthy()
             if self.health_problem:
-                yield Check("recovery", False, f"after the failover, {self.health_problem}", "see the servers' logs")
+                removal = ("partition", "isolate-leader") if capabilities.network else ("kill", "leader")
+                hint = await self.keep_run(ScriptedFault(2, 20, *removal))
+                yield Check("recovery", False, f"after the failover, {self.health_problem}", hint)
         for kind, role, variant in _variants_to_try(self.plan.kinds.values()):
             yield await self._check_fault(kind, role, variant)
         for check in self._unavailable_faults():
@@ -195,7 +216,7 @@ class _Diagnosis:
         if self.health_problem:
             description += f"; the cluster did not recover: {self.health_problem}"
             if ok is not None:  # a skipped check stays skipped
-                ok = False
+                return Check(item, False, description, await self.keep_run(ScriptedFault(2, 3, kind.name, variant)))
         return Check(item, ok, description, "see the servers' logs, or leave this fault out")
 
     def _unavailable_faults(self) -> Iterator[Check]:
@@ -321,6 +342,8 @@ async def check_failover(world: World, view: ClusterView, capabilities: Capabili
         await fault.end(FAILOVER, capabilities)
     interval_s, limit_s = recommend_pace(seconds)
     advice = f"use --nemesis-interval {interval_s} --time-limit {limit_s}"
+    if not view.group:  # the margin is for a busy machine and for split votes
+        advice += f", and failover_timeout_s = {max(20, interval_s)} to require it"
     where = f" in group {view.group}" if view.group else ""
     return Check(FAILOVER, True, f"{seconds:.1f} s{where} after {leader} was {action}; {advice}")
 

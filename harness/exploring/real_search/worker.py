@@ -17,6 +17,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Self
 
 import msgspec
 
+from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.search_cache import BUILDS_VARIABLE, shared_between_runs
@@ -320,6 +321,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         counts=coverage_counts(results),
         shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
+        promises=were_checked(decode_verdict(verdict).promises),
         reach=reach,
     )
 

@@ -132,11 +132,18 @@ class RunMetadata(msgspec.Struct):
             omitted_faults=self.omitted_faults,
             delay=self.scheduling_delay,
             steps=self._steps(experiment),
-            recovery=self.recovery or self._earlier_recovery_terms(),
+            recovery=self._recovery_terms(experiment),
             roles={node.name: node.role for node in self.topology},
             owners={name: plugins.load("workload", name).owns for name in experiment.workload},
             has_short_timeout=experiment.call_timeout < FINAL_CALL_TIMEOUT_S,
         )
+
+    def _recovery_terms(self, experiment: Experiment) -> RecoveryTerms | None:
+        if self.recovery is None:
+            return self._earlier_recovery_terms()
+        if experiment.failover_timeout == 0:
+            return msgspec.structs.replace(self.recovery, failover_s=self.recovery.limit_s)
+        return self.recovery
 
     def _earlier_recovery_terms(self) -> RecoveryTerms | None:
         """Earlier releases stored their limit only in the message with which they gave up waiting for a leader."""

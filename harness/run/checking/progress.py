@@ -32,6 +32,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.final_recovery import track_silences
+from raftstorm.checkers.promises import ACCEPTED_WORK
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.run.driver.coordinator import FINAL_READS
 from raftstorm.harness.run.driver.final_restart import READS_PHASE
@@ -87,6 +88,8 @@ class ProgressCheck:
         self._final_reads = _replay(history, self.run, self._backlog) if may_have_work else []
         self._work_limit = _work_limit(terms, self.settings, self._final_reads)
         self._replica_limit_s = terms.limit_s
+        self.lag = ReplicaLag(terms.limit_s, terms.withdrawn)
+        """It has observed the polls once `result` has been called."""
 
     def _are_premature(self, reads: FinalReads) -> bool:
         """Returns True if waiting could have changed these reads: they were cut short, or work may yet be done."""
@@ -139,7 +142,7 @@ class ProgressCheck:
         too_long = [pause for pause in (*self._backlog.pauses, *ongoing) if self._work_limit.is_exceeded_by(pause)]
         nothing_was_lost = not self._backlog.waiting()  # then a pause that looked like a loss was a stall after all
         stalls = [pause for pause in too_long if pause.is_stall or nothing_was_lost]
-        if not stalls:
+        if not stalls or ACCEPTED_WORK in self.run.withdrawn:
             return
         first = min(stalls, key=lambda pause: pause.since_ns)
         text = f"{describe_pause(first, self.evidence)} (the limit is {self._work_limit.seconds:g} s)"
@@ -148,7 +151,7 @@ class ProgressCheck:
         yield _anomaly(first, text)
 
     def _stalled_replicas(self) -> Iterator[Anomaly]:
-        polls, lag = self.recording.statuses, ReplicaLag(self._replica_limit_s)
+        polls, lag = self.recording.statuses, self.lag
         if any("groups" in poll for poll in polls):  # a node of a sharded system has no single log position
             return
         events = deque(self.recording.history.nemesis)
@@ -177,7 +180,7 @@ class ProgressCheck:
     def _unfinished_work(self) -> str | None:
         """Returns why the verdict is unknown if requests were waiting at the end, but not for long enough to fail."""
         reads = self._final_reads[-1]
-        if reads.pause is None or not self._are_premature(reads):
+        if reads.pause is None or not self._are_premature(reads) or ACCEPTED_WORK in self.run.withdrawn:
             return None
         pause, waiting = reads.pause, plural(reads.pause.waiting, "accepted request")
         last_advance_ns = pause.advanced.earliest
@@ -193,7 +196,9 @@ class ProgressCheck:
 
     def _warnings(self) -> Iterator[str]:
         """Yields a warning about the longest stall within the limit, or else about a backlog that drained slowly."""
-        stalls = [pause for pause in self._backlog.pauses if pause.is_stall]
+        stalls = [
+            pause for pause in self._backlog.pauses if pause.is_stall and not self._work_limit.is_exceeded_by(pause)
+        ]
         longest = max(stalls, key=lambda pause: pause.length_s, default=None)
         resumption = self._resumption(longest) if longest else None
         drained_s = self._time_to_drain_s()

@@ -21,8 +21,10 @@ from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
 from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.promise_records import PromiseAssessment, without_withdrawn
 from raftstorm.checkers.coverage.run_outline import RunOutline
 from raftstorm.checkers.errors import describe_validation_error
+from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
 from raftstorm.checkers.invariants.final_recovery import (
@@ -30,11 +32,12 @@ from raftstorm.checkers.invariants.final_recovery import (
     excuse_slow_recovery,
     without_endless_recoveries,
 )
+from raftstorm.checkers.promises import ONLY_AFTER_RESTART
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import check_exits, exit_advice
-from raftstorm.checkers.verdict import Anomaly, Result, Verdict
+from raftstorm.checkers.verdict import Anomaly, Gap, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import traits
@@ -113,8 +116,8 @@ def check_run(
     recording = Recording(history, folder.traces(), folder.logs(), experiment.fault_kinds, statuses, exits)
     stored = _StoredRun(folder, run, metadata, experiment, recording=recording, damage=damage)
 
-    results = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)
-    verdict = _explain(stored, results, _build_verdict(stored, results, began))
+    results, progress = _check(stored, experiment.judge_time_limit if time_limit_s is None else time_limit_s, jobs)
+    verdict = _explain(stored, results, _build_verdict(stored, results, progress, began))
     if reason := _why_keep_earlier_verdict(folder, results, is_other_level):
         return verdict | {"not_kept": f"{reason}, so the run keeps its earlier verdict."}
     try:
@@ -124,7 +127,7 @@ def check_run(
     return verdict
 
 
-def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Result]:
+def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[list[Result], ProgressCheck | None]:
     """Returns the results of all checks, in the order in which they are reported."""
     metadata = stored.metadata
     # After an accident, such as the death of a helper process, the system is no longer to blame for what happens.
@@ -149,18 +152,41 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> list[Re
             exits = [each for each in exits if each.time < accident.intact_until]
         results.append(check_exits(exits, trusted.history.nemesis, trusted.logs))
     results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
+    _mark_lost_in_restart(results, stored.experiment, without_premature_reads, time_limit_s, jobs)
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
     failed_disk = accident.disk_of if accident else None
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))
     if real_run is not None:
+        results = [without_withdrawn(result, real_run.withdrawn) for result in results]
         results = _with_recovery(results, trusted, real_run, progress, stored.experiment.longest_recovery)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
-    return results if missing_files is None else [*results, missing_files]
+    return (results if missing_files is None else [*results, missing_files]), progress
+
+
+def _mark_lost_in_restart(
+    results: Sequence[Result], experiment: Experiment, recording: Recording, time_limit_s: float, jobs: int | None
+) -> None:
+    """Marks the anomalies in data that was right until the final restart. One may cite only the last of many reads."""
+    history = recording.history
+    restart = next((event.index for event in history.nemesis if event.f == FINAL_RESTART), None)
+    if restart is None:
+        return
+    for name in experiment.workload:
+        found = [each for result in results if result.checker.startswith(f"{name}: ") for each in result.anomalies]
+        if not found or any(max(each.operations, default=restart) < restart for each in found):
+            continue
+        before = replace(recording, history=replace(history, events=[e for e in history.events if e.index < restart]))
+        with budgets(time_limit_s, len(history.operations), jobs) as budget:
+            earlier = list(workload_results([plugins.load("workload", name)], experiment, before, budget))
+        keys = {None, *(op.key for op in before.history.operations)}
+        for anomaly in () if any(result.anomalies for result in earlier) else found:
+            if anomaly.key in keys:
+                anomaly.details = anomaly.details | {ONLY_AFTER_RESTART: True}
 
 
 def _with_recovery(
@@ -182,7 +208,7 @@ def _with_recovery(
     if unrecovered and not (only_mismatches and drops_writes):
         if any(anomaly.kind == NO_RECOVERY for anomaly in unrecovered.anomalies):
             results = [without_endless_recoveries(result) for result in results]
-        results = [*results, unrecovered]
+        results = [*results, without_withdrawn(unrecovered, outline.withdrawn)]
     of_progress = progress.result(has_crashed=bool(crashed)) if progress else None
     if of_progress is None:
         return results
@@ -190,12 +216,24 @@ def _with_recovery(
     return [of_progress, *results] if of_progress.verdict is Verdict.UNKNOWN else [*results, of_progress]
 
 
-def _build_verdict(stored: _StoredRun, results: Sequence[Result], began: float) -> dict[str, Any]:
+def _build_verdict(
+    stored: _StoredRun, results: Sequence[Result], progress: ProgressCheck | None, began: float
+) -> dict[str, Any]:
     """Returns verdict.json without its explanations. `began` is when checking began, on the monotonic clock."""
     metadata, experiment = stored.metadata, stored.experiment
     outline = metadata.outline(experiment)
     findings = [] if outline is None else [*assess_run(stored.recording, outline)]
-    return verdict_object(results, stored.recording.history, experiment.fault_kinds, findings) | {
+    promises = PromiseAssessment(
+        results=results,
+        gaps=[each for each in findings if isinstance(each, Gap)],
+        recording=stored.recording,
+        run=outline or RunOutline(main=(0, 0), simulated=metadata.simulation is not None, recovery=metadata.recovery),
+        workloads=experiment.workload,
+        has_availability_limit=(experiment.least_served, experiment.longest_gap) != (None, None),
+        max_recovery_s=experiment.longest_recovery,
+        why_replicas_unchecked=progress.lag.why_unchecked if progress else "",
+    ).records()
+    return verdict_object(results, stored.recording.history, experiment.fault_kinds, findings, promises) | {
         "run": encodable(str(stored.folder.path)),
         "seed": stored.run.get("seed"),
         "phases": stored.run.get("phases", []),

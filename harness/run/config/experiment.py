@@ -181,6 +181,14 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         CHECKS, "Fail the run if service takes longer to resume after a fault ends.",
         name="max-recovery", metavar=DURATION, limits=seconds(),
     )] = None
+    failover_timeout: Annotated[float | None, Option(
+        CHECKS, "Fail the run if writes stop for longer while one node is away; 0 for the recovery limit.",
+        metavar=DURATION, shown_default="the system's `failover_timeout_s`", limits=seconds(),
+    )] = None
+    not_promised: Annotated[tuple[str, ...], Option(
+        CHECKS, "Promises that the system does not make, comma-separated: NAME, NAME@NODE or NAME@ROLE.",
+        metavar="NAMES", repeatable=True,
+    )] = ()
     judge_time_limit: Annotated[float, Option(
         CHECKS, "How long each checker may take before its verdict is unknown. The default is per 100,000 operations.",
         name="check-timeout", metavar=DURATION, limits=seconds(0.05),

@@ -14,9 +14,11 @@ An option's *key* is what run.json calls it, and may differ from its flag: "stee
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from difflib import get_close_matches
 from functools import reduce
+from pathlib import Path
 from typing import Any, Final
 
 import msgspec
@@ -48,10 +50,14 @@ from raftstorm.harness.run.config.plugin_selection import (
     select_system,
 )
 from raftstorm.harness.run.config.server_binary import read_program
+from raftstorm.harness.run.config.stated_promises import check_promises
 from raftstorm.harness.run.config.validation import check, check_cluster, check_faults, check_focus
 from raftstorm.harness.schedules import Bounds, Script, read_script
 from raftstorm.harness.toml_file import TomlFile, read_toml
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import known_secrets
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.untrusted_values import mapping
 
 REPRODUCES: Final = "reproduces"
 """The table of a reproducer that says which failure it was made for. It is no option."""
@@ -74,7 +80,18 @@ def read_experiment(path: str) -> tuple[dict[str, Any], TomlFile]:
     except BadInput as error:
         raise BadInput(f"{file} is invalid: {error}") from error
     _decode(options, str(file))
-    return options, file
+    return _implied_failover(file, Path(path)) | options, file
+
+
+def _implied_failover(file: TomlFile, path: Path) -> dict[str, Any]:
+    """Release 0.10 required a failover once it had seen one. Only a reproducer's run tells if that was its failure."""
+    match file.content.get(REPRODUCES):
+        case {"sighting": {"failure": {"kind": "no-recovery"}}} if "written by raftstorm 0.10." in file.text:
+            with suppress(StoreError):
+                if "failover-timeout" not in mapping(RunFolder(path.parent).run().get("options")):
+                    return {}
+            return {"failover-timeout": 0}
+    return {}
 
 
 def normalize(options: Mapping[str, Any]) -> dict[str, Any]:
@@ -201,6 +218,7 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
 
     plan = create_plan(msgspec.structs.replace(experiment, nemesis=faults, swarm=swarm), script, backend=backend)
     check_faults(list(plan.kinds), experiment, backend, limitations)  # triggers add the kinds of their actions
+    check_promises(plan)
     if backend.provides_servers:
         return plan
     server = None if experiment.server is None else read_program(experiment.server)

@@ -186,7 +186,8 @@ class ConditionalSchedule:
         self, schedule: Iterable[ScheduledCommand], is_too_short: Callable[[], bool] = lambda: False
     ) -> None:
         """Returns once the schedule is over and the cluster serves again, or a node has failed to recover."""
-        self._members = [name for name in self._monitor.view() if self._serves(name, since_ns=0)]
+        awaited = (name for name in self._monitor.view() if name not in self._monitor.unawaited)
+        self._members = [name for name in awaited if self._serves(name, since_ns=0)]
         clock_s = 0.0
         with suppress(_NodeStuck):
             for scheduled in schedule:
@@ -362,7 +363,8 @@ class ConditionalSchedule:
         leadership = self._monitor.leadership
         if leadership.group_statuses() or leadership.several_leaders:  # their indexes cannot be compared
             return True
-        replicas = [status for status in self._monitor.view().values() if status and status.role != SUPPORTING]
+        awaited = (status for name, status in self._monitor.view().items() if name not in self._monitor.unawaited)
+        replicas = [status for status in awaited if status and status.role != SUPPORTING]
         reports_applied = any(status.applied for status in replicas)
         return not reports_applied or all(status.applied >= self._since_change.committed for status in replicas)
 

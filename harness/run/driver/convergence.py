@@ -19,6 +19,7 @@ from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.checkers.operations.canonical_json import comparable
 from raftstorm.checkers.operations.key_access import Key
 from raftstorm.checkers.operations.operation import Operation, operation
+from raftstorm.checkers.promises import CONVERGENCE, NODE_RECOVERY, is_promised
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
@@ -61,7 +62,9 @@ class Convergence:
         self._interpreter = interpreter
         self._mix = mix
         self._progress = progress
-        self._nodes = plan.topology.client_nodes
+        self._withdrawn = progress.terms.withdrawn if progress else {}
+        promised = [node for node in plan.topology.client_nodes if is_promised(self._withdrawn, CONVERGENCE, node)]
+        self._nodes, self._is_promised = promised or plan.topology.client_nodes, bool(promised)
         self._timeout_ns = traits(plan.system).convergence_timeout_s * NS
         self._mode = mode
         self._updates: dict[Key, list[Operation]] = defaultdict(list)
@@ -164,11 +167,13 @@ class Convergence:
         return [read for read in self._responses[key].values() if read.outcome is EventType.OK]
 
     def _have_all_answered(self, key: Key) -> bool:
-        return all(read.outcome is EventType.OK or is_redirected(read) for read in self._responses[key].values())
+        reads = self._responses[key].items()
+        failed = (node for node, read in reads if read.outcome is not EventType.OK and not is_redirected(read))
+        return not any(is_promised(self._withdrawn, NODE_RECOVERY, node) or not self._results(key) for node in failed)
 
     def _repeats_result(self, key: Key) -> bool:
         """Records a right result, and compares it with the last. A register may converge to any of several values."""
-        if not (results := self._results(key)):
+        if not (results := self._results(key)) or not self._is_promised:
             return True
         result = comparable(results[0].value)
         previous, self._right_results[key] = self._right_results.get(key, result), result
@@ -177,4 +182,6 @@ class Convergence:
     def _is_correct(self, key: Key) -> bool:
         from raftstorm.harness.run.driver.converged_values import has_converged  # numpy is slow to import
 
+        if not self._is_promised:  # only waiting tells whether an element that no node has shown is lost
+            return key not in self._waiting_keys()
         return has_converged(self._updates[key], self._results(key))

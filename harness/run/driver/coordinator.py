@@ -27,6 +27,7 @@ import msgspec
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.promises import CONVERGENCE, is_promised
 from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError, HealFailed, PluginError, StartFailed
@@ -41,6 +42,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, System, traits
 from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.stated_promises import unawaited_nodes
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
@@ -161,6 +163,7 @@ class Coordinator:
         self._client_nodes = [node for node in environment.nodes if node.name in plan.topology.client_nodes]
         self._capabilities = environment.capabilities
         self._monitor = monitor
+        monitor.unawaited = unawaited_nodes(plan)
         self._recorder = recorder
         self._phase = phase
         self._main_began_ns: int | None = None
@@ -404,7 +407,7 @@ class Coordinator:
         has_work = self.recovery_terms.work_limit_s is not None
         tolerates = None
         if self._real and wait_for_recovery and any(fault.episode for fault in (self._plan.script or Script()).faults):
-            tolerates = partial(is_loss_tolerated, self._real.recovery, self.recovery_terms.limit_s)
+            tolerates = partial(is_loss_tolerated, self._real.recovery)
         player = self._player = ConditionalSchedule(
             self._world,
             self._monitor,
@@ -553,7 +556,9 @@ class Coordinator:
             return  # the members differed before the final restart, which could hide that
         with self._phase(COMPARISON, CONVERGENCE_TIMEOUT_S):
             replicas = [node for node in self._nodes if node.name not in self._plan.topology.supporting_nodes]
-            self.states = await collect_final_states(self._world, self._system, replicas)
+            withdrawn = self.recovery_terms.withdrawn
+            if replicas := [node for node in replicas if is_promised(withdrawn, CONVERGENCE, node.name)]:
+                self.states = await collect_final_states(self._world, self._system, replicas)
         self.steps[COMPARISON].done = True
 
     # 4. The final restart

@@ -11,12 +11,14 @@ from typing import Final
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.fault_outcomes import OBSTACLE
+from raftstorm.checkers.promises import DURABILITY
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.nemesis.logged_action import EventSink, LoggedAction
 from raftstorm.harness.plugins.fault import FaultKind, declared_by
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.results.storage.untrusted_values import mapping
 
 PHASE: Final = "restarting all nodes"
@@ -31,13 +33,13 @@ def wants_final_restart(plan: Plan) -> bool:
     """Returns whether to restart all nodes at the end of the run.
 
     Unless the user chose, the answer is True in the simulator and when the random faults include crashes,
-    provided that the system is `durable`."""
+    provided that durability is promised."""
     experiment = plan.experiment
     if experiment.final_restart is not None:
         return experiment.final_restart
     if plan.backend.simulated:
         return experiment.simulator_version > 1
-    return traits(plan.system).durable and plan.script is None and _tests_durability(plan)
+    return DURABILITY not in withdrawals(plan) and plan.script is None and _tests_durability(plan)
 
 
 def durability_notice(plan: Plan) -> str | None:

@@ -24,6 +24,7 @@ import msgspec
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, Backlog, Key, ReplicaLag
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.events import LOAD, NEMESIS, Event, EventType
+from raftstorm.checkers.promises import ACCEPTED_WORK
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
@@ -69,7 +70,7 @@ class ProgressWait:
         self._interpreter = interpreter
         self._mix = mix
         self.backlog = Backlog(min_pause_s=terms.work_limit_s or terms.limit_s)
-        self.lag = ReplicaLag(terms.limit_s)
+        self.lag = ReplicaLag(terms.limit_s, terms.withdrawn)
         self._first_work_deadline_ns = world.now() + (terms.work_limit_s or 0) * NS
         """When to stop waiting for the first completed work. Some systems show no work during the main phase."""
         self._handled_fault_end_ns: int | None = None
@@ -102,7 +103,8 @@ class ProgressWait:
 
     @property
     def has_stalled(self) -> bool:
-        return self.terms.work_limit_s is not None and self.backlog.has_stalled(self.terms.work_limit_s)
+        limit_s = None if ACCEPTED_WORK in self.terms.withdrawn else self.terms.work_limit_s
+        return limit_s is not None and self.backlog.has_stalled(limit_s)
 
     async def watch(self) -> None:
         """Observes the status polls and rereads the keys that have waiting work, until it is cancelled."""
@@ -136,6 +138,8 @@ class ProgressWait:
 
     async def between_faults(self) -> bool:
         """Waits until work and replicas have advanced since the last fault. Returns False if one has stalled."""
+        if ACCEPTED_WORK in self.terms.withdrawn:
+            return await self.for_replicas()
         if self.lacks_fresh_request:
             await self.send_fresh_request()
         if self.terms.work_limit_s is not None:

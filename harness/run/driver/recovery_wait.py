@@ -20,11 +20,13 @@ from raftstorm.checkers.cluster.silences import (
     Silences,
 )
 from raftstorm.checkers.events import Event
+from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.config.stated_promises import assistance, withdrawals
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.probes import Probes, Route
@@ -58,11 +60,21 @@ def recovery_terms(plan: Plan, min_limit_s: float) -> RecoveryTerms:
 
     Recovery may take as long as a start, because a supervisor such as Patroni restarts its server after a failover."""
     system, declared = plan.system, traits(plan.system)
-    convergence_s = getattr(system, "convergence_timeout_s", 0)
-    has_repair_hook = hasattr(getattr(system, "client", None), "before_final_reads")
+    limits = {
+        "startup_timeout_s": declared.startup_timeout_s or 0,
+        "convergence_timeout_s": getattr(system, "convergence_timeout_s", 0),
+        "--max-recovery": plan.experiment.longest_recovery or 0,
+        "the default": min_limit_s,
+    }
+    source, option_s = max(limits, key=limits.__getitem__), plan.experiment.failover_timeout
     return RecoveryTerms(
-        limit_s=max(min_limit_s, declared.startup_timeout_s or 0, convergence_s, plan.experiment.longest_recovery or 0),
-        assisted=has_repair_hook or bool(declared.expected_exit_codes),
+        limit_s=limits[source],
+        limit_source=source,
+        failover_s=declared.failover_timeout_s if option_s is None else option_s or limits[source],
+        failover_source="failover_timeout_s" if option_s is None else "--failover-timeout",
+        withdrawn=withdrawals(plan),
+        has_class=plan.experiment.system not in plugins.built_in("system"),
+        assisted=bool(assistance(system)),
         durable=declared.durable,
         work_limit_s=None if convergent_mode(plan) is None else declared.convergence_timeout_s,
         probed=not (plan.script and plan.script.operations),
@@ -175,9 +187,9 @@ class RecoveryWait:
             if self._world.now() > slow_ns:
                 await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
             await self._probe(updates, (), only_reads=False)
-            return tolerance.current is loss and loss.stopped_s < seconds
+            return tolerance.current is loss and not loss.has_resumed and loss.stopped_s < seconds
 
-        await self._probes.in_rounds(probe, 2 * seconds)
+        await self._probes.in_rounds(probe, 2 * (seconds + SHORT_TIMEOUTS_S))
         return loss.stopped_s < seconds
 
     async def until_readable(self, timeout_s: float = inf) -> bool:
@@ -189,6 +201,9 @@ class RecoveryWait:
     async def before_final_reads(self, timeout_s: float = inf) -> bool:
         """Waits until each kind of operation and each node works. Returns False if some do not."""
         self._probes.use_new_keys()
+        if any(entry.partition("@")[0] in (RECOVERY, NODE_RECOVERY) for entry in self._terms.withdrawn):
+            for _ in range(2):  # what need not work may still respond wrongly, and an old connection fails once
+                await self.without_load(lambda: self._try_everything(lambda: False))
         now_ns = self._world.now()
         return not await self.without_load(lambda: self._wait(self._unproven(now_ns), now_ns, timeout_s))
 
@@ -308,7 +323,8 @@ class RecoveryWait:
         """Sends one probe on each free route that leads to one of the services."""
         # Other nodes, operations and keys are tried too, which tells the failure of a part from that of the whole.
         on_any_node = (each._replace(node=None) for each in services)
-        services = list(dict.fromkeys([*services, *(each for each in on_any_node if each in silent)]))
+        is_tracked = RECOVERY not in self._terms.withdrawn  # otherwise `silent` never has the whole
+        services = list(dict.fromkeys([*services, *(each for each in on_any_node if each in silent or not is_tracked)]))
         for route in sorted(self._probes.routes, key=lambda route: route.sent):
             reached = [
                 each

@@ -64,6 +64,8 @@ class Monitor:
         self._nodes = nodes
         supporting = [] if topology is None else topology.supporting_nodes
         self._supporting = {node.name: node.role for node in topology or () if node.name in supporting}
+        self.unawaited: set[str] = set()
+        """The nodes that do not promise to catch up."""
         self._write = write
         self._wall_base_ns = wall_base_ns
         self._tasks: list[Task[None]] = []
@@ -130,7 +132,7 @@ class Monitor:
     def why_not_caught_up(self, since_ns: int, at_least: int = 0) -> str | None:
         """Returns what keeps `caught_up` from being true, as a lower-case phrase, or None."""
         known = {}
-        for node in self._nodes:
+        for node in (each for each in self._nodes if each.name not in self.unawaited):
             sample = self._samples.get(node.name)
             if sample is None or sample.time < since_ns or sample.status is None:
                 return f"{node.name} does not respond"
@@ -139,7 +141,9 @@ class Monitor:
             known[node.name] = sample.status
         groups = self.leadership.group_statuses()
         for name, members in groups.items():
-            if reason := _disagreement({node: status for node, status in members.items() if status is not None}, 0):
+            if reason := _disagreement(
+                {node: status for node, status in members.items() if status and node in known}, 0
+            ):
                 return f"in the group {name}, {reason}"
         if groups or self.leadership.several_leaders:  # the indexes of different groups cannot be compared
             return None

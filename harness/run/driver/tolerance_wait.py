@@ -1,4 +1,4 @@
-"""Finds out, in a search, whether a cluster has lost its tolerance of a fault (checkers/cluster/tolerance.py).
+"""Finds out, in a search, whether a cluster keeps its promise of failover (checkers/cluster/tolerance.py).
 
 An episode heals its fault after a few seconds, which would hide that. So if writes have not resumed, the fault is held.
 Since the episodes follow each other closely, a node may just not have caught up yet. The fault is then healed, and
@@ -8,24 +8,18 @@ repeated once the cluster has had the recovery limit to itself.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from typing import Final
+from math import inf
 
 from raftstorm.harness.run.driver.recovery_wait import MARGIN_S, RecoveryWait
 
-FIRST_HOLD_FACTOR: Final = 3
-"""Repeating a fault takes long, so a slow election first gets this many times the length of a suspicious outage."""
 
-
-async def is_loss_tolerated(
-    recovery: RecoveryWait, limit_s: float, repeat_after: Callable[[float], Awaitable[None]]
-) -> bool:
-    """Returns False once the active fault has stopped writes for the limit, although one like it was tolerated."""
-    tolerance, whole_limit_s = recovery.silences.tolerance, limit_s + MARGIN_S
-    loss = tolerance.current
-    if loss is None or loss.precedent is None or not recovery.silences.must_tolerate_loss:
+async def is_loss_tolerated(recovery: RecoveryWait, repeat_after: Callable[[float], Awaitable[None]]) -> bool:
+    """Returns False once the active fault has stopped writes for longer than the system has declared."""
+    tolerance, loss = recovery.silences.tolerance, recovery.silences.tolerance.current
+    if loss is None or loss.has_resumed or tolerance.limit_s == inf or recovery.silences.failover_excuse:
         return True
-    if loss.quiet_s < limit_s:
-        if await recovery.writes_resume(min(FIRST_HOLD_FACTOR * loss.suspicious_s, limit_s)):
+    if loss.quiet_s < tolerance.catch_up_s:
+        if await recovery.writes_resume(tolerance.limit_s):
             return True
-        await repeat_after(whole_limit_s)
-    return await recovery.writes_resume(whole_limit_s)
+        await repeat_after(tolerance.catch_up_s + MARGIN_S)
+    return await recovery.writes_resume(tolerance.limit_s + MARGIN_S)

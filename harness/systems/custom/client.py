@@ -46,6 +46,10 @@ class Client:
     """The guarantees that reads offer. With more than one, read methods need a `mode` parameter."""
     convergence_timeout_s: float = 30.0
     """How long accepted work may pause, and nodes may take to agree, if `read_modes` has no linearizable mode."""
+    failover_timeout_s: float | None = None
+    """If it is set, writes must resume within this time while any one node of a replicated role is away."""
+    not_promised: Sequence[str] = ()
+    """The promises that the system does not make, such as "replication@n3". See `raftstorm docs running`."""
     max_value_bytes: int = 0
     """If it is set, `write` may also get ASCII strings of up to this size, which `read` must return unchanged."""
     isolation: str | None = None

@@ -44,6 +44,8 @@ BEGINS: Final = '"starting an etcd server"'
 
 class EtcdSystem(TunableSystem):
     name = "etcd"
+    failover_timeout_s = 20.0
+    needs_majority = True
     program: Final = Program("etcd", package="etcd-server")
     packages: Sequence[str] = (program.package,)
     read_modes: Sequence[str] = READ_MODES

@@ -96,6 +96,8 @@ class NatsSystem(TunableSystem):
     peer_ports: Sequence[int] = (6222,)
     needs_install: Final = True
     strict_logs: Final = True
+    failover_timeout_s = 60.0
+    needs_majority = True
     workloads: Sequence[str] = ("stream",)
 
     # NATS has no settings for its election timeout or snapshot threshold. These decide how soon a silent peer is

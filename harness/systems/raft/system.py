@@ -54,6 +54,8 @@ class RaftSystem:
     """
 
     name = "raft"
+    failover_timeout_s = 20.0
+    needs_majority = True
     packages: Final[Sequence[str]] = ()
     read_modes: Final[Sequence[str]] = ("linearizable", "lease", "sequential", "stale")
     unsupported: Final[Mapping[str, str]] = {}

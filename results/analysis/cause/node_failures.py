@@ -10,8 +10,10 @@ from collections.abc import Sequence
 
 from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.responses import served_writes
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.promises import AWAY
 from raftstorm.checkers.servers.server_exits import ORDERLY_CODES
 from raftstorm.results.analysis.cause.account import describe_candidates
 from raftstorm.results.analysis.cause.crash_timeline import LAST_RESPONSE, Crash, crash_time, served_times
@@ -86,7 +88,11 @@ def outage_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> C
     served_ns = last_success_ns(anomaly, related.nodes, evidence)
     node = next(iter(related.nodes), None)
     who = plain(node or "The cluster", 200)
-    if anomaly.details.get("operations") or anomaly.details.get("keys"):  # other requests still work
+    if AWAY in anomaly.details:  # reads may still work
+        outage_ns = whole(anomaly.details.get("until")) or 0
+        served_ns = max((op.done_ns for op in served_writes(evidence.operations) if op.done_ns < outage_ns), default=0)
+        claims = [Claim(text=f"Writes last succeeded at {format_time(served_ns)}", time=served_ns)]
+    elif anomaly.details.get("operations") or anomaly.details.get("keys"):  # other requests still work
         claims = [Claim(text=f"This last worked at {format_time(served_ns)}", time=served_ns)]
     else:
         # The stored time is when a request was sent, and its answer may have been a standby's rejection.

@@ -169,6 +169,7 @@ class Rejoining(Dimension):
     shapes = ("primary",)
     anomalies = ("no-recovery",)
     behind, caught_up_s = None, 0
+    failover_timeout_s = LIMIT_S
 
     @staticmethod
     def adapt(case, rng):

@@ -74,7 +74,7 @@ def _plan(case, system, schedule, options):
         "workload": case.workloads,
         "nemesis": script and script.kinds,
         "schedule": script and schedule.name,
-        "time_limit": 150 if case.waits else max((each.at_s for each in case.faults), default=5) + 3,
+        "time_limit": 150 if case.waits else max((each.at_s + each.for_s for each in case.faults), default=6) + 2,
         "rate": 20 * len(case.workloads),
         "call_timeout": 0.4 if case.reconnect_s else 3,
         "keys": 2,

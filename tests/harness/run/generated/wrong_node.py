@@ -24,8 +24,8 @@ class WrongSession(Session):
         if (self.node, method) != system.wrong or not 0 <= system.now_s - system.from_s < WRONG_S:
             return await super().request(method, key)
         await system.world.sleep(0.002)
-        system.wrong_responses += 1
         self.data = {} if method in READ_METHODS else deepcopy(system.data)
+        system.copies.append((deepcopy(system.data), self.data))
         return True
 
 
@@ -34,7 +34,7 @@ class WrongNode(System):
 
     def __init__(self, case, world, wrong, from_s):
         super().__init__(case, world)
-        self.wrong, self.from_s, self.wrong_responses = wrong, from_s, 0
+        self.wrong, self.from_s, self.copies = wrong, from_s, []
 
     def connect(self, world, node, *, timeout_s, session):
         return WrongSession(self, node.name, timeout_s, session)
@@ -61,7 +61,10 @@ def mistake(seed):
     outcome = run_case(case, system, rate=rate, time_limit=max(HEALED_S, from_s + WRONG_S) + 1)
     if outcome.verdict["verdict"] == "invalid":
         return None
-    served = outcome.system.wrong_responses
+    copies = outcome.system.copies
+    served = sum(before != after for before, after in copies)
+    if copies and not served:  # an empty queue or a held lock left it nothing to do wrong
+        return None
     return (
         "not noticed" if served else "not sent",
         f"{served} {method} on {node} from {from_s} s at rate {rate}: {case}",

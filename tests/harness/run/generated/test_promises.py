@@ -1,0 +1,151 @@
+"""What a run records about each promise, and what withdrawing one changes."""
+
+import re
+from dataclasses import replace
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from raftstorm.checkers.promises import CATALOGUE, CONSISTENCY, RECOVERY_LIMIT, never_checked
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.system import Definite
+from raftstorm.harness.run.config.loading import read_plan
+from raftstorm.harness.run.config.stated_promises import withdrawals
+from raftstorm.results.views.summary import summary
+from tests.harness.run.generated.cases import Case, Fault, Misbehaviour, draw
+from tests.harness.run.generated.dimensions import Dimension, IdleReplica
+from tests.harness.run.generated.running import run_case
+from tests.harness.run.generated.system import READ_METHODS, System
+
+HEALTHY = Case(1, "symmetric", ("register",), (Fault("kill", "n1", 4, 1),), final_restart=False)
+LONG_KILL = replace(HEALTHY, shape="primary", faults=(Fault("kill", "n1", 4, 12),))
+READ_ONLY = Misbehaviour("fail", ("write", "cas"), None, "all", 0, "never")
+
+
+def named(verdict, outcome):
+    return {each["name"] for each in verdict["promises"] if each["outcome"] == outcome}
+
+
+def printed(verdict):
+    return " ".join(summary(verdict, width=80).split())
+
+
+class NeedsAll(Dimension):
+    """Writes go on for a second after a node is lost."""
+
+    def serve(self, session, method, key):
+        if method not in READ_METHODS and (self.down or self.paused) and self.now_s > self.fault_times_s[-1] + 1:
+            raise Definite("not enough replicas")
+
+
+class InMemory(System):
+    async def kill(self, names):
+        if len(names) > 1:
+            self.data.clear()
+        return await super().kill(names)
+
+
+def test_the_manual_has_the_catalogue():
+    page = (Path(__file__).parents[4] / "docs/reference/running.md").read_text().replace("`", "")
+    table = re.search(r"\| Promise \|.*?\n\n", page, re.DOTALL)[0].strip().splitlines()[2:]
+    assert [[cell.strip() for cell in row.split("|")[1:-1]] for row in table] == [
+        [name + "@" * each.is_per_node, *each[:2], each.limit.replace(RECOVERY_LIMIT, "the recovery limit")]
+        for name, each in {"A [workload's](workloads.md) name": CONSISTENCY, **CATALOGUE}.items()
+    ]
+
+
+@pytest.mark.parametrize(
+    ("entry", "words"), [("replicaton", "replication"), ("replication@n9", "n9"), ("recovery@n1", "whole system")]
+)
+def test_a_wrong_name_is_refused(entry, words):
+    with pytest.raises(BadInput, match=words):
+        read_plan({"cluster": "local", "not_promised": entry})
+
+
+def test_a_role_stands_for_its_nodes_and_two_voters_promise_no_failover():
+    plan = read_plan({"cluster": "local", "nodes": 2, "not_promised": "no-crashes@server"})
+    assert set(withdrawals(plan)) == {"failover@n1", "failover@n2", "no-crashes@n1", "no-crashes@n2"}
+
+
+def test_one_run_is_enough_to_check_a_promise():
+    assert never_checked([{"a": False, "b": False}, {"a": True}]) == ["b"]
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 300), marks=pytest.mark.slow)], ids=["few", "all"])
+def test_a_withdrawal_hides_no_other_violation_and_nothing_skipped_is_held(seeds):
+    for case in map(draw, seeds):
+        outcome = run_case(case)
+        violated, held = named(outcome.verdict, "violated"), named(outcome.verdict, "held")
+        assert violated == {each["promise"] for each in outcome.verdict["anomalies"]}, case
+        done = {step["name"] for step in outcome.run["steps"] if step.get("done")}
+        assert "durability" not in held or "reads after restart" in done, case
+        assert not held or (case.interrupted_s is None and "final reads" in done), case
+        assert "replication" not in held or case.shape == "primary", case
+        assert "no-crashes" not in held  # these servers have neither processes nor logs
+        if violated:
+            others = sorted({*CATALOGUE, *case.workloads} - violated)
+            for withdrawn in (others, [Random(case.seed).choice(others)]):
+                assert named(run_case(case, not_promised=tuple(withdrawn)).verdict, "violated") == violated, withdrawn
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(
+    ("case", "system", "entry"),
+    [
+        (replace(HEALTHY, misbehaviour=READ_ONLY), System, "recovery"),
+        (replace(HEALTHY, misbehaviour=replace(READ_ONLY, node="n1")), System, "node-recovery@n1"),
+        (
+            replace(HEALTHY, shape="primary", misbehaviour=replace(READ_ONLY, how="replica stops", methods=())),
+            System,
+            "replication@n1",
+        ),
+        (LONG_KILL, NeedsAll, "failover@n1"),
+        (replace(HEALTHY, seed=3, workloads=("set",), pauses_load=True), IdleReplica, "convergence"),
+    ],
+)
+def test_the_line_that_a_failure_names_makes_the_run_valid_without_waiting(case, system, entry):
+    failed = run_case(case, system, failover_timeout=8)
+    assert f"--not-promised {entry}." in printed(failed.verdict)
+    passed = run_case(case, system, failover_timeout=8, not_promised=(entry,))
+    assert passed.verdict["verdict"] == "valid"
+    assert f"Not promised {entry} " in printed(passed.verdict)
+    assert passed.run["run_seconds"] - passed.run["phases"][0]["end"] / 1e9 < 10
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("fault", [("kill", "n1"), ("pause", "n2"), ("partition", "n3")])
+def test_failover_is_required_only_if_it_is_declared(fault):
+    case = replace(LONG_KILL, faults=(Fault(*fault, 4, 12),))
+    undeclared = run_case(case, NeedsAll).verdict
+    assert (undeclared["verdict"], "set failover_timeout_s" in printed(undeclared)) == ("valid", True)
+    declared = run_case(case, NeedsAll, failover_timeout=6, explain=True).verdict
+    assert named(declared, "violated") == {"failover"}
+    assert declared["cause"]["text"].startswith("Writes last succeeded at ")
+    assert "failover" in named(run_case(case, NeedsAll, failover_timeout=20).verdict, "not checked")
+    assert "failover" in named(run_case(case, failover_timeout=6).verdict, "held")
+
+
+@pytest.mark.heavy
+def test_a_loss_belongs_to_durability_only_if_the_restart_caused_it_and_gets_no_advice():
+    case = replace(HEALTHY, workloads=("set",), final_restart=True)
+    in_restart = run_case(case, InMemory).verdict
+    assert (named(in_restart, "violated"), "promised" in printed(in_restart)) == ({"durability"}, False)
+    assert run_case(case, InMemory, not_promised=("durability",)).verdict["verdict"] == "valid"
+    earlier = run_case(replace(case, misbehaviour=replace(READ_ONLY, how="no effect", methods=("set_add",)))).verdict
+    assert (named(earlier, "violated"), "durability" in named(earlier, "not checked")) == ({"set"}, True)
+
+
+@pytest.mark.heavy
+def test_a_run_that_checked_no_promise_is_not_valid():
+    verdict = run_case(HEALTHY, not_promised=("register", "recovery", "node-recovery")).verdict
+    assert (verdict["verdict"], "No promise was checked" in printed(verdict)) == ("unknown", True)
+
+
+@pytest.mark.heavy
+def test_the_summary_gives_the_limit_and_its_source():
+    slow = type("Slow", (System,), {"startup_timeout_s": 20, "convergence_timeout_s": 30})
+    assert "node-recovery (30 s from convergence_timeout_s)" in printed(
+        run_case(HEALTHY, slow, longest_recovery=20).verdict
+    )
