@@ -63,6 +63,7 @@ from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
 from raftstorm.results.storage.recorded_cluster import recorded_backend
+from raftstorm.results.storage.replay_command import check_elsewhere
 from raftstorm.results.storage.sanitize import encodable
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -121,7 +122,7 @@ def check_run(
     if reason := _why_keep_earlier_verdict(folder, results, is_other_level):
         return verdict | {"not_kept": f"{reason}, so the run keeps its earlier verdict."}
     try:
-        _save(folder, verdict)
+        _save(folder, verdict, recording)
     except StoreError as error:
         return verdict | {"not_kept": encodable(str(error))}
     return verdict
@@ -255,6 +256,8 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
             remarks.append(
                 "A dequeue is the client's receive and acknowledge; a drain repeats them until none is left."
             )
+    if any("out_of_memory" in result.details for result in results):
+        remarks.append(check_elsewhere(stored.folder.path))
     if unused_level := unused_level_remark(experiment.expect, results):
         remarks.append(unused_level)
     verdict = with_causes(verdict, evidence)
@@ -301,11 +304,11 @@ def _why_keep_earlier_verdict(folder: RunFolder, results: Sequence[Result], is_o
     return "it is for another isolation level" if is_other_level else None
 
 
-def _save(folder: RunFolder, verdict: dict[str, Any]) -> None:
+def _save(folder: RunFolder, verdict: dict[str, Any], recording: Recording) -> None:
     """Writes verdict.json, junit.xml and report.html. Raises StoreError."""
     folder.save_verdict(verdict)
     write_junit(folder.path)
-    render(folder.path)
+    render(folder.path, recording)
 
 
 def _history(folder: RunFolder, metadata: RunMetadata) -> tuple[History, str | None]:
@@ -471,13 +474,7 @@ def filter_history(history: History, is_selected: Callable[[Operation], bool]) -
     """Returns the history restricted to the selected operations and the nemesis's events.
 
     Event indexes do not change."""
-    kept = {event.index for event in history.nemesis}
-    for operation in history.operations:
-        if is_selected(operation):
-            kept.add(operation.invoke.index)
-            if operation.completion is not None:
-                kept.add(operation.completion.index)
-    return replace(history, events=[event for event in history.events if event.index in kept])
+    return history.restricted(is_selected)
 
 
 def own_checkers(experiment: Experiment) -> list[Checker]:

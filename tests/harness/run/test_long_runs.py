@@ -1,0 +1,148 @@
+"""The cost of an operation does not depend on the length of its run, and the run's limits grow with it."""
+
+import asyncio
+import cProfile
+import io
+import time
+from collections import Counter
+from random import Random
+
+import pytest
+
+from benchmarks.generated_run import generate
+from benchmarks.long_run import observe
+from raftstorm.checkers import history
+from raftstorm.checkers.cluster.period_index import PeriodIndex
+from raftstorm.checkers.coverage.run_outline import SchedulingDelay
+from raftstorm.checkers.history import HistoryError, decode, read_whole
+from raftstorm.checkers.invariants import Availability
+from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.execution import capacity
+from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.plugins import generator as gen
+from raftstorm.harness.plugins.system import traits
+from raftstorm.harness.run.checking.stored_run import check_run
+from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
+from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.run.scheduling_delay import measure_delay
+from raftstorm.harness.world.real import RealWorld
+from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.views.report import excerpt
+
+
+def count_calls(work, folder) -> Counter:
+    with cProfile.Profile(builtins=False, subcalls=False) as profile:
+        work(folder)
+    calls = Counter()
+    for entry in profile.getstats():
+        if "raftstorm" in entry.code.co_filename:
+            calls[entry.code.co_qualname] += entry.callcount
+    return calls
+
+
+@pytest.mark.parametrize("work", [lambda folder: asyncio.run(observe(folder)), check_run], ids=["running", "checking"])
+def test_no_function_is_called_more_often_for_each_operation_of_a_longer_run(tmp_path, monkeypatch, work):
+    monkeypatch.setattr(history, "LONG", 10**6)  # so that both take the same path
+    short, long = (count_calls(work, generate(tmp_path / f"{seconds}", seconds, rate=20)) for seconds in (32, 96))
+    # Linear work triples, and quadratic work grows ninefold.
+    assert {name: (short[name], calls) for name, calls in long.items() if calls > 5.5 * short[name] + 300} == {}
+
+
+def test_a_check_reads_each_file_once(tmp_path):
+    calls = count_calls(check_run, generate(tmp_path, 8, rate=20))
+    assert {calls[name] for name in ("RunFolder.history", "RunFolder.traces", "track_silences")} == {1}
+
+
+def test_the_period_index_agrees_with_a_scan():
+    rng = Random(1)
+    for _ in range(500):
+        (begin, end), *periods = (sorted(rng.choices(range(20), k=2)) for _ in range(rng.randint(1, 9)))
+        expected = [each for each in periods if each[0] <= end and each[1] >= begin]
+        assert [*PeriodIndex(periods, tuple).overlapping(begin, end)] == expected
+
+
+def test_reading_a_whole_history_shares_strings_and_agrees_with_decode(tmp_path):
+    data = generate(tmp_path, 8, rate=20).history_path.read_bytes()
+    for variant in (data, data[:-1], data[:-9], b"\n" + data, b"\xef\xbb\xbf" + data, b""):
+        assert read_whole(io.BytesIO(variant)) == decode(variant)
+    with pytest.raises(HistoryError, match="index 0 should be"):
+        read_whole(io.BytesIO(data + data))
+    keys = [event.key for event in read_whole(io.BytesIO(data)).events]
+    assert len({*map(id, keys)}) == len({*keys})
+
+
+@pytest.mark.parametrize(
+    ("limit_s", "operations", "expected_s"), [(TIME_LIMIT_S, 10, 300), (TIME_LIMIT_S, 10**6, 3000), (200, 10**6, 200)]
+)
+def test_only_the_default_limit_of_checkers_grows(limit_s, operations, expected_s):
+    with budgets(limit_s, operations, jobs=1) as budget:
+        assert budget().seconds_left() == pytest.approx(expected_s, abs=30)
+
+
+@pytest.mark.parametrize(("keys", "goes_on"), [(100, False), (3000, True)])
+def test_final_reads_of_many_keys_may_take_longer(keys, goes_on):
+    plan, _ = prepare_plan({"cluster": "local", "workload": "set"})
+    mix = WorkloadMix(plan.workloads, plan.experiment, plan.experiment.workload_options(traits(plan.system)))
+    reads = mix.final(30, [f"{plan.workloads[0].prefix}{number}" for number in range(keys)])
+    first, later = (gen.Context(at_s * 10**9, 1, 1, (0,), 1, gen.Rng(0, 0)) for at_s in (0, 100))
+    assert (reads.next(first)[1].next(later) is not None) == goes_on
+
+
+def test_a_run_that_will_not_fit_is_announced(tmp_path):
+    options = {"cluster": "local", "results": str(tmp_path / "not" / "yet")}
+    assert "GB" not in prepare_plan(options)[1]
+    _, notice = prepare_plan(options | {"rate": 9e6, "time-limit": 86_400})
+    assert "GB of memory for its check" in notice
+    assert f"GB of disk space in {options['results']}" in notice
+
+
+def test_a_check_without_enough_memory_names_the_command(tmp_path, monkeypatch):
+    def exhaust(*_):
+        raise MemoryError
+
+    folder, command, printed = generate(tmp_path, 8), f"`raftstorm check {tmp_path}`", []
+    monkeypatch.setattr(Availability, "check", exhaust)
+    verdict = check_run(folder)
+    assert verdict["verdict"] == "unknown"
+    assert command in verdict["remark"]
+    monkeypatch.setattr(RunFolder, "traces", exhaust)
+    monkeypatch.setattr(capacity, "available_memory", lambda: 10**6)
+    with pytest.raises(CannotRun, match=command), capacity.memory_advice(tmp_path, printed.append):
+        check_run(folder)
+    assert command in printed[0]
+
+
+@pytest.mark.parametrize(("cpu_clock", "is_own"), [(time.monotonic, True), (lambda: 0.0, False)])
+def test_a_delay_is_the_harnesss_own_if_it_was_computing(monkeypatch, cpu_clock, is_own):
+    async def block() -> None:
+        task = asyncio.create_task(measure_delay(RealWorld(0), delay))
+        await asyncio.sleep(0)
+        time.sleep(0.1)  # noqa: ASYNC251
+        while not delay.total_s:  # noqa: ASYNC110
+            await asyncio.sleep(0)
+        task.cancel()
+
+    delay = SchedulingDelay()
+    monkeypatch.setattr(time, "process_time", cpu_clock)
+    asyncio.run(block())
+    assert delay.is_self_inflicted == is_own
+
+
+def test_a_long_report_has_an_overview_of_all_and_the_operations_around_its_anomaly(tmp_path, monkeypatch, page):
+    folder, totals = generate(tmp_path, 32, stale_after_s=10), []
+    whole_run = """() => {
+        const all = Explorer.history.measured(Explorer.axis, 1e7), kinds = [0, 1, 2, 5, 6];
+        return [0, 1, 2, 3].map((k) => [all.ok(k), all.quantile(k, 0.5), ...kinds.map((kind) => all.count(k, kind))]);
+    }"""
+    monkeypatch.setattr(excerpt, "BLOCK", 100)
+    for limit, is_excerpt in ((10_000, False), (2_000, True)):
+        monkeypatch.setattr(excerpt, "MAX_OPERATIONS", limit)
+        verdict = check_run(folder)
+        page.goto(folder.report_path.as_uri())
+        assert page.locator("#excerpt").is_visible() == is_excerpt
+        totals.append(page.evaluate(whole_run))
+    assert totals[0] == totals[1]
+    assert "cut off from the majority" in verdict["cause"]["text"]
+    assert page.evaluate("Explorer.history.count") <= 2_000
+    cited = [*verdict["anomalies"][0]["operations"], folder.history().operations[-1].invoked]
+    assert -1 not in page.evaluate("(indexes) => indexes.map(Explorer.history.byIndex)", cited)
