@@ -10,6 +10,7 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.history import Operation
 
@@ -60,11 +61,11 @@ def operations_by_group(operations: Iterable[Operation], polls: Iterable[Poll]) 
     return dict(sorted(found.items()))
 
 
-def was_in_demand(operations: Iterable[Operation], begin_ns: int, end_ns: int) -> bool:
+def was_in_demand(operations: PeriodIndex[Operation], begin_ns: int, end_ns: int) -> bool:
     """Returns whether clients kept sending these operations throughout a period.
 
     Workloads move from key to key. The time until a group responds again says nothing if nobody asked it."""
-    for operation in operations:
+    for operation in operations.overlapping(begin_ns, end_ns + MAX_IDLE_NS):
         if begin_ns >= end_ns or operation.invoke.time > begin_ns + MAX_IDLE_NS:
             break
         begin_ns = max(begin_ns, operation.done_ns)

@@ -8,10 +8,12 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from operator import attrgetter
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import injected_faults
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
 from raftstorm.checkers.cluster.responses import is_served, is_write
 from raftstorm.checkers.events import FINAL_RESTART, Event
@@ -139,16 +141,18 @@ def _slowest_recoveries(cluster: Recovery, by_group: NamedOperations, nemesis: S
     rows = cluster.rows()
     for operations in by_group.values():
         group_rows = Recovery(operations, nemesis, cluster.faults).rows()
-        writes = list(filter(is_write, operations))
+        every, writes = (
+            PeriodIndex(each, attrgetter("span_ns")) for each in (operations, filter(is_write, operations))
+        )
         for row, group_row in zip(rows, group_rows, strict=True):
-            for column, requests in (("first_ok_ms", operations), ("first_write_ms", writes)):
+            for column, requests in (("first_ok_ms", every), ("first_write_ms", writes)):
                 if _is_group_slower(group_row, row, column, requests):
                     row[column] = group_row[column]
                     row["meanwhile"] = list(dict.fromkeys(row["meanwhile"] + group_row["meanwhile"]))
     return rows
 
 
-def _is_group_slower(group_row: Row, cluster_row: Row, column: str, requests: Sequence[Operation]) -> bool:
+def _is_group_slower(group_row: Row, cluster_row: Row, column: str, requests: PeriodIndex[Operation]) -> bool:
     """Compares two recovery times. A group does not count as slow if clients were not sending it requests."""
     group_ms, cluster_ms = group_row[column], cluster_row[column]
     if group_ms is None or cluster_ms is None:

@@ -149,6 +149,7 @@ class _Group:
         self._all_tiers = [self._replicas, *supporting_tiers]
         self._last_poll_ns: int = polls[-1]["time"] if polls else 0
         self._writes = writes
+        self._demand = PeriodIndex(writes if self._is_shard else (), attrgetter("span_ns"))
         self._last_write_ns = max((write.invoke.time for write in writes), default=0)
 
     @cached_property
@@ -170,7 +171,7 @@ class _Group:
         if election is not None:
             first_write_ns = self._first_write_ns(outage, election, leader.node)
             if self._is_shard and not was_in_demand(
-                self._writes, election.seen_ns, first_write_ns or self._last_poll_ns
+                self._demand, election.seen_ns, first_write_ns or self._last_poll_ns
             ):
                 return None  # clients were busy with other groups
         if any_overlaps(load_pauses, outage.start_ns, inf if first_write_ns is None else first_write_ns):

@@ -13,11 +13,13 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from operator import attrgetter
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, injected_faults
 from raftstorm.checkers.cluster.leadership import polled_groups
+from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import at, value
@@ -65,10 +67,11 @@ class LeaseExpiry:
         periods = _calm_periods(recording)
         streak_count = 0
         if periods:
+            by_time = PeriodIndex(periods, attrgetter("begin_ns", "end_ns"))
             for key, operations in by_key(recording.history.operations).items():
                 budget.spend()
                 requests = [op for op in operations if op.f in ("acquire", "renew")]
-                streaks = _streaks(requests, periods)
+                streaks = _streaks(requests, by_time)
                 streak_count += len(streaks)
                 for streak in self._overdue_streaks(streaks, requests):
                     self._report(findings, key, streak)
@@ -104,7 +107,7 @@ class LeaseExpiry:
         findings.report("lease-expired-late", text, holder, first, last, key=key, token=token, lasted_s=lasted_s)
 
 
-def _streaks(requests: Sequence[Operation], periods: Sequence[_Period]) -> list[_Streak]:
+def _streaks(requests: Sequence[Operation], periods: PeriodIndex[_Period]) -> list[_Streak]:
     """Groups the prompt refusals among the acquires and renewals of one lock into streaks."""
     grants = [op for op in requests if op.outcome is EventType.OK]
     latest_grant = PrefixMax(grants, order_by=lambda op: op.invoke.time, maximize=lambda op: op.done_ns)
@@ -112,7 +115,7 @@ def _streaks(requests: Sequence[Operation], periods: Sequence[_Period]) -> list[
     for refusal in sorted(filter(_is_prompt_refusal, requests), key=lambda op: op.invoke.time):
         begin_ns, end_ns = refusal.span_ns
         holder = latest_grant.before(end_ns + 1)  # the last to complete, of the grants that were requested by then
-        period = next((period for period in periods if period.begin_ns <= begin_ns and end_ns <= period.end_ns), None)
+        period = next((period for period in periods.overlapping(begin_ns, begin_ns) if end_ns <= period.end_ns), None)
         if holder is None or period is None:
             continue
         if holder.done_ns > begin_ns:  # the refusal overlaps a grant, so it is unclear which lease it met
@@ -135,14 +138,14 @@ def _disturbances(recording: Recording) -> list[FaultInterval]:
 
 
 def _calm_periods(recording: Recording) -> list[_Period]:
-    faults = _disturbances(recording)
+    faults = PeriodIndex(_disturbances(recording), attrgetter("from_ns", "until_ns"))
     groups = polled_groups(recording.statuses, recording.history.nemesis).values()
     leader_polls = sorted((state.time, state.node, state.term) for group in groups for state in group.leading_after())
     periods: list[_Period] = []
     previous_ns, previous_leadership = 0, None
     for time_ns, node, term in leader_polls:
         continues = (node, term) == previous_leadership and time_ns - previous_ns <= MAX_GAP_NS
-        if continues and not any(fault.overlaps(previous_ns, time_ns) for fault in faults):
+        if continues and not any(faults.overlapping(previous_ns, time_ns)):
             periods[-1] = periods[-1]._replace(end_ns=time_ns)
         else:
             periods.append(_Period(time_ns, time_ns, node))

@@ -64,6 +64,7 @@ class SshControl:
 
     def __init__(self, endpoint: Endpoint, *, threads: int = THREADS, reuse_shells: bool = False) -> None:
         self._endpoint = endpoint
+        self._created_s = time.monotonic()
         self._reuse_shells = reuse_shells
         self._idle_shells: list[ReusableShell] = []
         self._threads = ThreadPoolExecutor(threads, thread_name_prefix=f"ssh-{endpoint.name}")
@@ -89,7 +90,8 @@ class SshControl:
         return CommandResult(code, stdout.decode(errors="replace"), stderr.decode(errors="replace"))
 
     async def read_file(self, path: str) -> bytes:
-        code, stdout, stderr = await self._execute(f"cat {shlex.quote(path)}", b"", FILE_TIMEOUT_S)
+        timeout_s = max(FILE_TIMEOUT_S, (time.monotonic() - self._created_s) / 10)  # logs grow with the run
+        code, stdout, stderr = await self._execute(f"cat {shlex.quote(path)}", b"", timeout_s)
         self._check_file(f"read {path}", code, stderr)
         return stdout
 

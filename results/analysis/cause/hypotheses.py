@@ -94,7 +94,7 @@ def _fitting_by_key(anomalies: Iterable[StoredAnomaly], evidence: Evidence) -> d
     for anomaly in anomalies:
         if operations := evidence.operations_at(anomaly.operations):
             first_anomalies.setdefault(operations[-1].key, anomaly)
-    deadline = time.process_time() + TIME_LIMIT_S
+    deadline = time.process_time() + TIME_LIMIT_S * max(1, len(evidence.operations) / 100_000)  # some steps read all
     budget = Budget(lambda: deadline - time.process_time())
     hypotheses = {}
     for key, anomaly in islice(first_anomalies.items(), MAX_KEYS):

@@ -18,12 +18,14 @@ from raftstorm.checkers.history import HistoryError, decode, read_whole
 from raftstorm.checkers.invariants import Availability
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import capacity
-from raftstorm.harness.execution.dispatch import prepare_plan
+from raftstorm.harness.execution.dispatch import create_run, execute, prepare_plan
+from raftstorm.harness.execution.real_runner import LONG_RUN_S
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
+from raftstorm.harness.run.progress import PlainDisplay, Progress
 from raftstorm.harness.run.scheduling_delay import measure_delay
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
@@ -126,6 +128,22 @@ def test_a_delay_is_the_harnesss_own_if_it_was_computing(monkeypatch, cpu_clock,
     monkeypatch.setattr(time, "process_time", cpu_clock)
     asyncio.run(block())
     assert delay.is_self_inflicted == is_own
+
+
+@pytest.mark.processes
+def test_a_long_run_announces_its_first_anomaly_during_the_main_phase(tmp_path):
+    class StopAtAnomaly(PlainDisplay):
+        def echo(self, text: str) -> None:
+            if text.startswith("anomaly at"):
+                phases.append(progress.phase)
+                progress.is_out_of_time = True
+
+    options = {"cluster": "local", "nodes": 3, "nemesis": "none", "final-restart": False, "workload": "register"}
+    stale = {"read-mode": "stale", "judge-reads": "linearizable"}
+    plan, _ = prepare_plan(options | stale | {"time-limit": LONG_RUN_S, "results": str(tmp_path)})
+    progress, phases = Progress(), []
+    verdict, _ = execute(*create_run(plan), progress, StopAtAnomaly(progress, None))
+    assert (phases, verdict["verdict"]) == (["main"], "invalid")
 
 
 def test_a_long_report_has_an_overview_of_all_and_the_operations_around_its_anomaly(tmp_path, monkeypatch, page):
