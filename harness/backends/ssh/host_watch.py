@@ -15,9 +15,10 @@ INTERVAL_S: Final = 2.0
 RETRY_INTERVAL_S: Final = 0.25
 _BOOT: Final = (
     "echo $(cat /proc/sys/kernel/random/boot_id; cut -d' ' -f22 /proc/1/stat; "
-    "[ -d /run/systemd/system ] && systemctl is-system-running | grep stopping)"
+    "[ -d /run/systemd/system ] && timeout 2 systemctl is-system-running | grep stopping)"
 )
-"""Prints a line that changes once the host shuts down. A container keeps its boot id, but not its first process."""
+"""Prints a line that changes once the host shuts down. A container keeps its boot id, but not its first process.
+systemd does not respond while it reloads its units."""
 
 
 class HostWatch:
