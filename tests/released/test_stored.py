@@ -19,7 +19,12 @@ import pytest
 
 from raftstorm.harness.backends.control.ssh_keys import generate, private_text, public_text
 from raftstorm.harness.backends.ssh.inventory import read_inventory
+from raftstorm.harness.execution.replay.planning import plan_replay
+from raftstorm.harness.exploring.search_store import open_search
+from raftstorm.harness.run.config.loading import load_file
+from raftstorm.harness.run.driver.recovery_wait import recovery_terms
 from raftstorm.results.comments import read_comments
+from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.shell.test_server_scripts import free_port
 from tests.released.conftest import releases_with
@@ -234,6 +239,23 @@ def test_a_run_whose_probes_came_before_its_final_reads_stays_valid(
 def test_a_run_keeps_its_warning_of_lost_tolerance(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("check", "untolerated", "--results", "runs", "--json") == 0
     assert "No write succeeded for 12 s while only n2 was away" in str(last_line(capsys)["gaps"])
+
+
+@pytest.mark.heavy
+@releases_with("runs/no-failover")
+def test_what_failed_by_lost_tolerance_has_declared_failover(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    for _ in range(2):  # the first check replaces the release's verdict
+        assert command("check", "no-failover", "--results", "runs", "--json") == 1
+        assert [each["promise"] for each in last_line(capsys)["anomalies"]] == ["failover"]
+    reproducer = Path("runs/small/reproducer.toml").read_text().replace('"lost"', '"no-recovery"')
+    for name, is_declared in (("no-failover", True), ("untolerated", False)):
+        run = stored / "runs" / name
+        plan, _ = plan_replay(RunFolder(run), {"system": "never_rejoins.py"}, stored)
+        assert bool(recovery_terms(plan, 20).failover_s) == is_declared
+        (run / "reproducer.toml").write_text(reproducer)
+        assert ("failover-timeout" in load_file(str(run / "reproducer.toml"))) == is_declared
+    Path("explore.json").write_text('{"options": {}, "first_seed": 1, "real": true, "version": "0.10.0", "format": 3}')
+    assert open_search(stored).settings.options == {"failover-timeout": 0}
 
 
 @pytest.mark.processes

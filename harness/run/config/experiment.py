@@ -183,7 +183,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
     )] = None
     failover_timeout: Annotated[float | None, Option(
         CHECKS, "Fail the run if writes stop for longer while one node is away; 0 for the recovery limit.",
-        metavar=DURATION, shown_default="the system's `failover_timeout_s`", limits=seconds(),
+        metavar=DURATION, shown_default="the system's `failover_timeout_s`", limits=Limits(0, 86_400, "s"),
     )] = None
     not_promised: Annotated[tuple[str, ...], Option(
         CHECKS, "Promises that the system does not make, comma-separated: NAME, NAME@NODE or NAME@ROLE.",
