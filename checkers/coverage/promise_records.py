@@ -140,7 +140,8 @@ class PromiseAssessment:
             return ""
         if record.limit_s is None:
             return "To allow that, change or remove --min-availability and --max-outage."
-        seconds, has_class = ceil(2 * record.limit_s), self._terms.has_class
+        lengths_s = [(each.details.get("until", 0) - each.details.get("time", 0)) / 1e9 for each in anomalies]
+        seconds, has_class = 2 * ceil(max(record.limit_s, *lengths_s)), self._terms.has_class
         option = "--failover-timeout" if record.name == promises.FAILOVER else "--max-recovery"
         uses_option = record.limit_source == option or not has_class
         change = f"{option} {seconds}" if uses_option else f"{promise.limit} = {seconds}"

@@ -91,7 +91,7 @@ class RunFolder:
         if message := unsupported_format(f"The run {self.name}", run.get("format"), FORMAT, run.get("version")):
             raise TooNew(message)
         if isinstance(run.get("options"), dict):
-            run["options"] |= self.implied_options(run.get("version"))
+            run["options"] = self.implied_options(run.get("version")) | run["options"]
         return run
 
     def implied_options(self, version: object) -> dict[str, Any]:

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.promises import Outcome, PromiseRecord
+from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
 from raftstorm.results.storage.replay_command import replay_command
@@ -188,17 +188,24 @@ def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
 def _promises(verdict: StoredVerdict) -> Iterator[Field]:
     """Leaves what does not apply to the report. The reasons for an inconclusive result have lines of their own."""
     records = {outcome: [each for each in verdict.promises if each.outcome is outcome] for outcome in Outcome}
-    violated, is_valid = records[Outcome.VIOLATED], verdict.verdict == Verdict.VALID
-    # Beside a loss of data or a crash, an outage is hardly by design.
-    advice = f". {violated[0].advice}" if violated and all(each.advice for each in violated) else ""
+    is_valid = verdict.verdict == Verdict.VALID
     unchecked = [(each.name, "" if each.inconclusive else each.reason) for each in records[Outcome.NOT_CHECKED]]
     withdrawn = [entry for each in verdict.promises for entry in each.withdrawn.items()]
     priority = _Priority.VERY_HIGH if is_valid else _Priority.LOW
-    text = _grouped([(each.name, each.limit) for each in violated]) + plain(advice, 600)
-    yield Field("Violated", text, _Priority.ESSENTIAL if advice else _Priority.HIGH)
+    yield _violated(records[Outcome.VIOLATED])
     yield Field("Held", _grouped([(each.name, _qualifier(each)) for each in records[Outcome.HELD]]), priority)
     yield Field("Not checked", _grouped(unchecked), priority)
+    unstated = {each.name for each in records[Outcome.NOT_PROMISED] if not each.withdrawn}
+    if is_valid and FAILOVER in unstated and REPLICATION not in unstated:  # there are several real nodes
+        withdrawn.append((FAILOVER, "no failover_timeout_s"))
     yield Field("Not promised", _grouped(withdrawn))
+
+
+def _violated(records: Sequence[PromiseRecord]) -> Field:
+    text = _grouped([(each.name, each.limit) for each in records])
+    if records and all(each.advice for each in records):  # beside a loss or a crash, an outage is hardly by design
+        return Field("Violated", f"{text}. {plain(records[0].advice, 600)}")
+    return Field("Violated", text, _Priority.HIGH)
 
 
 def _qualifier(held: PromiseRecord) -> str:

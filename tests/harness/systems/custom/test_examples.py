@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from raftstorm.harness import plugins
-from raftstorm.harness.cli.init import CLIENT
+from raftstorm.harness.cli.init import CLIENT, FAILOVER
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
 from raftstorm.harness.run.config.loading import load_file, read_plan
@@ -109,7 +109,7 @@ def test_valkey_loses_the_writes_of_a_shard_whose_primary_is_isolated(tmp_path: 
 
 
 def test_the_stubs_of_init_work_once_uncommented() -> None:
-    head, stubs = CLIENT.format(ports=(1,)).split("    # Optional:\n")
+    head, stubs = CLIENT.format(ports=(1,), failover=FAILOVER).split("    # Optional:\n")
     stubs = re.sub(r"(?m)^    #( (?![A-Z])|$)", "    ", stubs)
     Path("stubs.py").write_text(head.replace("  # also:", ",") + stubs)
     system = plugins.load("system", "stubs.py")
