@@ -4,6 +4,7 @@ import json
 import subprocess
 import tomllib
 from pathlib import Path
+from runpy import run_path
 
 import pytest
 
@@ -51,6 +52,13 @@ def test_what_the_user_states_is_no_guess(init, capsys):
 
 def test_a_role_is_not_named_if_one_of_its_services_is_left_out(init):
     assert init(series("db", 3, expose=[80]), "--services=-db3") == ["db1", "db2", "-db3"]
+
+
+@pytest.mark.parametrize(("databases", "promised"), [(2, (None, ())), (3, (60, ["failover@api"]))])
+def test_failover_is_promised_for_a_role_of_three_nodes(init, databases, promised):
+    init(series("db", databases, expose=[80]) | {f"api{n}": service("db1", port=81) for n in (1, 2)})
+    *_, client = run_path("system.py").values()
+    assert (client.failover_timeout_s, client.not_promised) == promised
 
 
 def test_replicas_keep_their_own_ports(init):
