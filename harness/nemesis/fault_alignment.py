@@ -142,7 +142,7 @@ def _with_available_variants(companion: Companion, kinds: Mapping[str, FaultKind
 
 def _nearest_index(slots: Sequence[Slot], at_s: float) -> int:
     """Returns the index of the slot that starts closest to `at_s`. `slots` must be sorted and not empty."""
-    right = bisect_left([slot.begin_s for slot in slots], at_s)
+    right = bisect_left(slots, at_s, key=lambda slot: slot.begin_s)
     around = [index for index in (right - 1, right) if 0 <= index < len(slots)]
     return min(around, key=lambda index: abs(slots[index].begin_s - at_s))
 
