@@ -5,6 +5,7 @@ import cProfile
 import io
 import time
 from collections import Counter
+from pathlib import Path
 from random import Random
 
 import pytest
@@ -16,6 +17,7 @@ from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.history import HistoryError, decode, read_whole
 from raftstorm.checkers.invariants import Availability
+from raftstorm.harness import serve
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import capacity
 from raftstorm.harness.execution.dispatch import create_run, execute, prepare_plan
@@ -164,3 +166,20 @@ def test_a_long_report_has_an_overview_of_all_and_the_operations_around_its_anom
     assert page.evaluate("Explorer.history.count") <= 2_000
     cited = [*verdict["anomalies"][0]["operations"], folder.history().operations[-1].invoked]
     assert -1 not in page.evaluate("(indexes) => indexes.map(Explorer.history.byIndex)", cited)
+
+
+def test_the_page_of_a_live_run_keeps_the_last_hour(page):
+    shared = Path(excerpt.__file__).parent / "shared"
+    for script in ("basics.js", "axis.js", "timeline.js", "tracks.js"):
+        page.add_script_tag(path=shared / script)
+    page.add_script_tag(path=Path(serve.__file__).parent / "static" / "live_timeline.js")
+    faults_drawn = """() => {
+        const spans = Tracks.spans, counts = [], live = LiveTimeline(document.body);
+        Tracks.spans = (name, items) => { counts.push(items.length); return spans(name, items); };
+        for (let at_s = 0; at_s < 7000; at_s += 1000) {
+            const faults = [{ fault: at_s, kind: "kill", text: "n1 killed", since_s: at_s }];
+            live.update({ at_s, faults, seconds: [{ at_s, ok: 1 }], nodes: [{ name: "n1", role: "leader" }] });
+        }
+        return counts;
+    }"""
+    assert page.evaluate(faults_drawn) == [1, 2, 3, 4, 4, 4, 4]
