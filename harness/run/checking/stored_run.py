@@ -159,14 +159,18 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     failed_disk = accident.disk_of if accident else None
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))
+    results = _only_promised(results, metadata)
     if real_run is not None:
-        results = [without_withdrawn(result, real_run.withdrawn) for result in results]
         results = _with_recovery(results, trusted, real_run, progress, stored.experiment.longest_recovery)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return (results if missing_files is None else [*results, missing_files]), progress
+
+
+def _only_promised(results: Sequence[Result], metadata: RunMetadata) -> list[Result]:
+    return [without_withdrawn(result, metadata.recovery.withdrawn if metadata.recovery else ()) for result in results]
 
 
 def _mark_lost_in_restart(

@@ -294,7 +294,7 @@ def test_a_load_whose_writers_ask_only_standbys_proves_no_outage(monkeypatch):
     case = replace(HEALTHY, shape="primary", standby_error="read-only", workloads=("set",), concurrency=3)
     verdict = run_case(case, time_limit=40).verdict
     assert "No write succeeded for 3" in gaps(verdict)["outage"]
-    assert "n2 got no update from 0 s to 41 s" in gaps(verdict)["neglected-nodes"]
+    assert "n2 got no update from 1 s to 41 s" in gaps(verdict)["neglected-nodes"]
     assert verdict["verdict"] == "valid"
 
 
