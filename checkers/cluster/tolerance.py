@@ -89,6 +89,8 @@ class Tolerance:
     def why_unchecked(self) -> str:
         if self.outages:
             return f"writes stopped without {self.outages[0].node}, but that was no proof"
+        if self._has_changed_members and not self._tolerated:
+            return "the membership changed"
         return "" if self._tolerated else "no fault took just one node away for long enough"
 
     @property
