@@ -14,7 +14,7 @@ from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.storage.replay_command import check_elsewhere
 
-MEMORY_PER_OPERATION: Final = 1_600
+MEMORY_PER_OPERATION: Final = 1_700
 DISK_PER_OPERATION: Final = 500
 _MEMORY_LIMITS: Final = (
     ("/proc/meminfo", r"MemAvailable: *(\d+)", 1024),

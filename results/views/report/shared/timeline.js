@@ -80,7 +80,7 @@ function Timeline(frame, axis, tracks, { label = "Timeline", spans = () => [], m
   function drawSpans(bottom) {
     for (const span of spans()) {
       const left = Math.max(pen.x(span.from), pen.left), right = Math.min(pen.x(span.to), pen.right);
-      if (right > left - 1 && left < pen.right) pen.box(span.tone, left, WHOLE + AXIS, Math.max(right - left, 1), bottom, 0.05);
+      if (right > left) pen.box(span.tone, left, WHOLE + AXIS, right - left, bottom, 0.05);
     }
   }
 
