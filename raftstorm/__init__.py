@@ -56,21 +56,25 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
     """Runs a test and checks its history, like `raftstorm run`.
 
     The options are those of the command, with underscores for dashes and Python lists for lists. They override
-    those of the `experiment` file. With several `runs`, it returns the first one with the worst verdict."""
+    those of the `experiment` file. With several `runs`, it returns the first one with the worst verdict. A
+    reproducer stops at its first failure, unless `runs` is given here."""
     from rich.console import Console
 
     from raftstorm.checkers.verdict import Verdict, merge
     from raftstorm.harness.backends.search_cache import shared_between_runs
     from raftstorm.harness.errors import CannotRun
     from raftstorm.harness.execution import dispatch
-    from raftstorm.harness.run.config.loading import load_file, normalize, override
+    from raftstorm.harness.run.config.loading import REPRODUCES, normalize, override, read_experiment
     from raftstorm.harness.run.interrupts import treat_hangup_as_sigterm
     from raftstorm.harness.run.progress import PlainDisplay, Progress
 
     treat_hangup_as_sigterm()
     options = {name.replace("_", "-"): value for name, value in options.items()}
+    stops_at_failure = False
     if experiment:
-        options = override(load_file(str(experiment)), normalize(options))
+        recorded, file = read_experiment(str(experiment))
+        stops_at_failure = REPRODUCES in file.content and "runs" not in options
+        options = override(recorded, normalize(options))
     plan, _ = dispatch.prepare_plan(options)
     first_run_by_verdict: dict[Verdict, RunFolder] = {}
     cache: dict[str, Any] = {}
@@ -84,7 +88,7 @@ def run(experiment: str | PathLike[str] | None = None, /, **options: Any) -> Run
         if verdict.get("not_kept"):
             raise CannotRun(f"The run, whose verdict is {verdict['verdict']}, was not stored: {verdict['not_kept']}")
         first_run_by_verdict.setdefault(Verdict(verdict["verdict"]), folder)
-        if interrupted:
+        if interrupted or (stops_at_failure and Verdict.INVALID in first_run_by_verdict):
             break
     worst = merge(first_run_by_verdict.keys())
     for observe in _observers:

@@ -40,6 +40,7 @@ from raftstorm.checkers.operations.transaction_conditions import CONDITIONS
 from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY, is_promised
 
 NO_RECOVERY: Final = "no-recovery"
+HAS_LEADER: Final = "has_leader"
 STUCK_NODE: Final = "stuck-node"
 """The kinds of anomaly for an overdue service of the whole system, and of one node."""
 BULK_READS: Final = ("drain", "catch-up")

@@ -30,6 +30,7 @@ from raftstorm.checkers.cluster.replication_groups import operations_by_group, p
 from raftstorm.checkers.cluster.responses import TIMEOUTS, error_code, is_served, is_write
 from raftstorm.checkers.cluster.silences import (
     CLUSTER,
+    HAS_LEADER,
     NO_RECOVERY,
     STUCK_NODE,
     RecoveryTerms,
@@ -82,6 +83,8 @@ def check_final_recovery(
         return None
     whole_run = {"time": 0, "until": recording.history.events[-1].time}
     periods = [whole_run | anomaly.details for anomaly in anomalies]
+    for anomaly, period in zip(anomalies, periods, strict=True):
+        anomaly.details = anomaly.details | _leadership(recording.statuses, period)
     proven = [
         each for each, at in zip(anomalies, periods, strict=True) if not run.was_overloaded(at["time"], at["until"])
     ]
@@ -90,6 +93,14 @@ def check_final_recovery(
         return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=reason)
     promise = "Whatever worked before the faults works again after them, within the recovery limit."
     return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=proven, details={"promise": promise})
+
+
+def _leadership(polls: Polls, outage: Mapping[str, Any]) -> dict[str, bool]:
+    """Returns whether some node claimed to lead for most of an outage, unless the system has no leaders."""
+    during = [each for each in polls if outage["time"] <= each["time"] <= outage["until"]]
+    led = {each["time"] // NS for each in during if each.get("role") == LEADER and each["node"] != outage.get(AWAY)}
+    is_known = during and any(each.get("role") == LEADER for each in polls)
+    return {HAS_LEADER: 2 * len(led) > len({each["time"] // NS for each in during})} if is_known else {}
 
 
 def _check_system_limit(

@@ -93,6 +93,8 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     """The process ended between `earliest` and `time`."""
     log: list[str] = []
     """The last lines that it logged."""
+    repeated: bool = False
+    """True if its starts have kept ending in the same stack trace, so that no further attempt is awaited."""
     expected: bool = False
     """True if the server exits by design: the system declares this code, or a restart policy provides for it."""
     faulty_dependencies: list[str] | None = None
@@ -254,7 +256,7 @@ def _final_downtime(request: Event, latest: Event) -> Downtime:
 def is_crash(exited: ServerExit, periods: Iterable[Downtime]) -> bool:
     """Returns True unless the exit is by design, was caused by a fault, or is a failed start that was retried."""
     covering = [period for period in periods if period.covers(exited)]
-    stayed_down = any(period.stayed_down for period in covering)
+    stayed_down = exited.repeated or any(period.stayed_down for period in covering)
     causes = [period for period in covering if period.caused(exited)]
     if stayed_down:  # whichever fault's healing failed, a disk that had been repaired is no excuse
         causes = [period for period in causes if not period.was_disk_repaired_at_start(exited)]

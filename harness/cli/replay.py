@@ -8,17 +8,15 @@ from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import click
-import msgspec
 
 from raftstorm.harness.cli.options import debug_option, json_option, verbose_option
-from raftstorm.harness.cli.output import echo, echo_json
-from raftstorm.harness.cli.run import command_again, execute_runs
+from raftstorm.harness.cli.output import echo
+from raftstorm.harness.cli.run import RunSession, command_again
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
-from raftstorm.harness.execution.replay.comparison import compare_replays, with_answers
-from raftstorm.harness.execution.replay.confirmation import answer, attempt_of, baselines_of, remember
+from raftstorm.harness.execution.replay.comparison import compare_replays
+from raftstorm.harness.execution.replay.confirmation import baselines_of
 from raftstorm.harness.execution.replay.locate import locate_run
 from raftstorm.harness.execution.replay.planning import plan_replay
-from raftstorm.harness.execution.replay.recorded_build import measure_recorded_build
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.results.storage.store import DEFAULT_ROOT
 
@@ -30,7 +28,7 @@ _OVERRIDES: Final = OPTIONS.keys() - {*_OWN_OPTIONS, "runs", "steered", "unatten
 
 @click.command(cls=RunCommand)
 @click.argument("reference", metavar="RUN", default="latest")
-@click.option("--runs", type=int, help="Replay this many times and report how often the failure recurs.  [default: 1]")
+@click.option("--runs", type=int, help="Replay exactly this many times.  [default: until there is an answer]")
 @run_options(_OWN_OPTIONS)
 @run_options(_OVERRIDES, hidden=True)
 @verbose_option
@@ -55,25 +53,12 @@ def replay(reference: str, verbose: bool, as_json: bool, **flags: Any) -> None:
     with TemporaryDirectory(prefix="raftstorm-replay-") as scratch:
         source = locate_run(reference, Path(overrides.get("results", DEFAULT_ROOT)), Path(scratch))
         recorded_run, recorded_verdict = source.folder.run(), source.folder.verdict() or {}
-        plan, notice = plan_replay(source.folder, overrides, Path(scratch))
+        planner = partial(plan_replay, source.folder, scratch=Path(scratch))
+        plan, notice = planner(overrides)
         baselines = [] if plan.backend.simulated else baselines_of(recorded_run, recorded_verdict)
         echo(f"replaying {source.path}\n{notice}".strip(), err=True)
-        verdicts, combined, exit_code = execute_runs(plan, as_json, verbose)
+        session = RunSession(plan, planner, overrides, baselines, as_json=as_json, verbose=verbose)
+        verdicts = session.execute()
         scheduled_faults = len(plan.script.faults) if plan.script else 0
         comparison = compare_replays(str(source.path), recorded_run, recorded_verdict, verdicts, scheduled_faults)
-        if baselines:
-            attempts, results = list(map(attempt_of, verdicts)), Path(plan.experiment.results)
-            earlier = remember(attempts, baselines, results)
-            is_complete = len(verdicts) == plan.experiment.runs and not verdicts[-1].get("interrupted")
-            unexpected = [each for each in baselines if not each.sighting.failure.pattern]
-            unmeasured = [each for each in unexpected or baselines if answer(each, attempts, earlier).lacks_rate]
-            if unmeasured and is_complete:
-                now, say = attempts[-1].fingerprint, partial(echo, err=True)
-                for measured in measure_recorded_build(source.folder, unmeasured, now, overrides, Path(scratch), say):
-                    remember([measured], baselines, results)  # at once, so that an interrupt does not lose it
-                    earlier.append(measured)
-            comparison = with_answers(comparison, baselines, verdicts, attempts, earlier)
-    echo("\n".join(["", *comparison.lines(command_again("replay", source.path, overrides))]), err=as_json)
-    if as_json:
-        echo_json(combined | {"replay": msgspec.to_builtins(comparison)})
-    raise click.exceptions.Exit(exit_code)
+    session.finish(comparison, command_again("replay", source.path, overrides))

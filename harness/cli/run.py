@@ -3,27 +3,37 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
 import click
 import msgspec
-from tabulate import tabulate
 
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict, merge
-from raftstorm.harness.backends.search_cache import shared_between_runs
 from raftstorm.harness.cli.app import EXIT_INTERRUPTED
 from raftstorm.harness.cli.options import EXIT_CODES, debug_option, json_option, verbose_option
 from raftstorm.harness.cli.output import echo, echo_json
 from raftstorm.harness.cli.run_options import RunCommand, given_options, run_options
 from raftstorm.harness.execution import dispatch
-from raftstorm.harness.execution.batch.sequential_runs import run_series
-from raftstorm.harness.execution.replay.comparison import compare_replays, with_answers
-from raftstorm.harness.execution.replay.confirmation import attempt_of, remember, stored_baseline
+from raftstorm.harness.execution.batch.sequential_runs import Series
+from raftstorm.harness.execution.replay.comparison import Comparison, compare_replays, with_answers
+from raftstorm.harness.execution.replay.confirmation import (
+    MAX_RUNS,
+    Baseline,
+    distinct_failures,
+    stored_baseline,
+)
+from raftstorm.harness.execution.replay.recorded_build import MAX_MINUTES, Confirmation
 from raftstorm.harness.run.config.experiment import OPTIONS, option_flags
 from raftstorm.harness.run.config.loading import normalize, override, read_experiment
 from raftstorm.harness.run.config.plan import Plan
+from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.store import RunFolder
 
 USUAL_OPTIONS: Final = (
     *("compose", "system", "param", "workload", "nemesis", "schedule"),
@@ -50,21 +60,23 @@ def run(experiment: str | None, verbose: bool, as_json: bool, **flags: Any) -> N
     """
     options, file = read_experiment(experiment) if experiment else ({}, None)
     baseline = stored_baseline(file.content, str(experiment)) if file else None
-    plan, notice = dispatch.prepare_plan(override(options, given_options(flags)))
+    if baseline and not baseline.build:
+        with suppress(StoreError):  # release 0.10 recorded the images only in the run beside a reproducer
+            beside = RunFolder(Path(str(experiment)).parent).run()
+            if stored_baseline(beside, "run.json") == baseline:
+                baseline = msgspec.structs.replace(baseline, build=beside)
+    given, planner = given_options(flags), partial(_plan_with, options)
+    plan, notice = planner(given)
     if notice:
         echo(notice, err=True)
-    verdicts, combined, exit_code = execute_runs(plan, as_json, verbose)
-    if experiment and baseline:
-        attempts = list(map(attempt_of, verdicts))
-        earlier = remember(attempts, [baseline], Path(plan.experiment.results))
-        comparison = with_answers(
-            compare_replays(experiment, {}, {}, verdicts), [baseline], verdicts, attempts, earlier
-        )
-        echo("\n".join(["", *comparison.lines(command_again("run", experiment, given_options(flags)))]), err=as_json)
-        combined = combined | {"replay": msgspec.to_builtins(comparison)}
-    if as_json:
-        echo_json(combined)
-    raise click.exceptions.Exit(exit_code)
+    session = RunSession(plan, planner, given, [baseline] if baseline else [], as_json=as_json, verbose=verbose)
+    verdicts = session.execute()
+    comparison = compare_replays(str(experiment), {}, {}, verdicts) if baseline else None
+    session.finish(comparison, command_again("run", str(experiment), given) if baseline else "")
+
+
+def _plan_with(options: Mapping[str, Any], overrides: Mapping[str, Any]) -> tuple[Plan, str]:
+    return dispatch.prepare_plan(override(options, overrides))
 
 
 def command_again(verb: str, source: Path | str, given: Mapping[str, Any]) -> str:
@@ -75,39 +87,104 @@ def command_again(verb: str, source: Path | str, given: Mapping[str, Any]) -> st
     return shlex.join(["raftstorm", verb, str(source), *(word for words in flags for word in words)])
 
 
-def execute_runs(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], dict[str, Any], int]:
-    """Executes and prints the plan's runs. Returns their verdicts, the combined JSON object and the exit code."""
-    if plan.script and plan.script.warning:
-        echo(f"warning: {plan.script.warning}", err=True)
-    with shared_between_runs({}):
-        verdicts, aborted = _execute_series(plan, as_json, verbose)
-    requested = plan.experiment.runs
-    combined = _combine(verdicts, requested)
-    if requested > 1:
-        echo(_series_table(verdicts, requested), err=as_json)
-    verdict = Verdict(combined["verdict"])
-    exit_code = EXIT_INTERRUPTED if aborted and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
-    return verdicts, combined, exit_code
+class RunSession:
+    """Executes and prints the runs of one command. With `baselines`, it answers whether those failures are gone."""
+
+    def __init__(
+        self,
+        plan: Plan,
+        planner: Callable[[Mapping[str, Any]], tuple[Plan, str]],
+        given: Mapping[str, Any],
+        baselines: Sequence[Baseline],
+        *,
+        as_json: bool,
+        verbose: bool,
+    ) -> None:
+        self._as_json, self._verbose, self._echo = as_json, verbose, partial(echo, err=as_json)
+        self._requested, self._was_aborted = plan.experiment.runs, False
+        self._until_answered = bool(baselines) and not ("runs" in given or plan.experiment.keep)
+        self._is_series = self._until_answered or self._requested > 1
+        notices = set[str]() if self._is_series and not verbose else None
+        self._series = Series(plan, partial(planner, given), self._until_answered and "seed" not in given, notices)
+        self._confirmation = Confirmation(self._series, baselines, planner, given, self._echo) if baselines else None
+        self._verdicts: list[dict[str, Any]] = []
+
+    def execute(self) -> list[dict[str, Any]]:
+        from raftstorm.results.views.formatting import interrupted_text
+
+        verdicts, script = self._verdicts, self._series.plan.script
+        if script and script.warning:
+            echo(f"warning: {script.warning}", err=True)
+        if self._until_answered:
+            echo(f"running until there is an answer, starting up to {MAX_RUNS} runs in {MAX_MINUTES} minutes", err=True)
+        try:
+            for verdict in self._run():
+                verdicts.append(verdict)
+                if self._is_series:
+                    outcome = ", ".join(
+                        filter(None, [verdict["verdict"], interrupted_text(verdict.get("interrupted"))])
+                    )
+                    size = plural(verdict["operations"]["total"], "operation")
+                    self._echo(
+                        f"run {len(verdicts)}: {outcome} (seed {verdict['seed']}, {size}) {verdict['run'] or ''}"
+                    )
+                if self._series.notices is None:
+                    self._print_summary(verdict)
+        except KeyboardInterrupt:
+            if not verdicts:
+                raise
+            self._was_aborted = True
+        finally:  # the earlier results come before any error message
+            if self._until_answered:
+                self._requested = len(verdicts)
+            if self._series.notices is not None:
+                self._print_distinct_results()
+            if 0 < len(verdicts) < self._requested:
+                self._echo(f"\nstopped early: {len(verdicts)} of {self._requested} runs finished")
+        return verdicts
+
+    def _run(self) -> Iterator[dict[str, Any]]:
+        if self._confirmation:
+            yield from self._confirmation.run(until_answered=self._until_answered)
+        while not (self._confirmation or self._series.is_interrupted) and self._series.started < self._requested:
+            yield from self._series.run()
+
+    def _print_distinct_results(self) -> None:
+        """Summarizes the first run with each failure, or else the worst run. Passes need nothing but their answer."""
+        known: list[Sighting] = []
+        for verdict in self._verdicts:
+            if new := distinct_failures([verdict], known):
+                known += new
+                self._print_summary(verdict)
+        worst = min(self._verdicts, key=_rank, default=None)
+        if worst and not known and not (self._confirmation and worst["verdict"] == Verdict.VALID):
+            self._print_summary(worst)
+
+    def _print_summary(self, verdict: Mapping[str, Any]) -> None:
+        from raftstorm.results.views.summary import summary  # late, so that it does not delay the first run
+
+        text = summary(verdict, RunFolder(Path(verdict["run"] or "")).report_path, verbose=self._verbose)
+        self._echo(f"\n{text}" if self._is_series else text)
+
+    def finish(self, comparison: Comparison | None, command: str) -> None:
+        """Prints the answers and the JSON object, and exits. `command` continues the series."""
+        combined = _combine(self._verdicts, self._requested)
+        if comparison:
+            if runs := self._confirmation:
+                comparison = with_answers(comparison, runs.baselines, self._verdicts, runs.attempts, runs.earlier)
+            self._echo("\n".join(["", *comparison.lines(command)]))
+            combined = combined | {"replay": msgspec.to_builtins(comparison)}
+        if self._as_json:
+            echo_json(combined)
+        verdict = Verdict(combined["verdict"])
+        is_cut_short = self._was_aborted or (self._until_answered and self._series.is_interrupted)
+        raise click.exceptions.Exit(
+            EXIT_INTERRUPTED if is_cut_short and verdict is not Verdict.INVALID else EXIT_CODES[verdict]
+        )
 
 
-def _execute_series(plan: Plan, as_json: bool, verbose: bool = False) -> tuple[list[dict[str, Any]], bool]:
-    """Executes the runs and prints their summaries. Returns the verdicts, and whether the user aborted a later run."""
-    verdicts: list[dict[str, Any]] = []
-    try:
-        for folder, verdict in run_series(plan):
-            from raftstorm.results.views.summary import summary  # late, so that it does not delay the first run
-
-            echo(summary(verdict, folder.report_path, verbose=verbose), err=as_json)
-            verdicts.append(verdict)
-    except KeyboardInterrupt:
-        if not verdicts:
-            raise
-        return verdicts, True
-    except BaseException:
-        if verdicts:  # show the earlier results before the error message
-            echo(_series_table(verdicts, plan.experiment.runs), err=as_json)
-        raise
-    return verdicts, False
+def _rank(verdict: Mapping[str, Any]) -> int:
+    return _WORST_FIRST.index(Verdict(verdict["verdict"]))
 
 
 def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, Any]:
@@ -116,9 +193,8 @@ def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, An
     If the series is incomplete, a valid verdict becomes unknown."""
     if requested == 1:
         return verdicts[0]
-    worst_first = sorted(verdicts, key=lambda outcome: _WORST_FIRST.index(Verdict(outcome["verdict"])))
     missing = [Verdict.UNKNOWN] if len(verdicts) < requested else []
-    return worst_first[0] | {
+    return min(verdicts, key=_rank) | {
         "verdict": merge([*(Verdict(outcome["verdict"]) for outcome in verdicts), *missing]).value,
         "runs": [
             {name: outcome.get(name) for name in ("run", "seed", "verdict", "seconds", "interrupted")}
@@ -126,21 +202,3 @@ def _combine(verdicts: Sequence[dict[str, Any]], requested: int) -> dict[str, An
         ],
         "runs_asked": requested,
     }
-
-
-def _series_table(verdicts: Sequence[dict[str, Any]], requested: int) -> str:
-    from raftstorm.results.views.formatting import interrupted_text
-
-    rows = [
-        [
-            Path(outcome["run"] or "(not kept)").name,
-            outcome["seed"],
-            ", ".join(filter(None, [outcome["verdict"], interrupted_text(outcome.get("interrupted"))])),
-            outcome["operations"]["total"],
-            outcome["seconds"],
-        ]
-        for outcome in verdicts
-    ]
-    table = tabulate(rows, headers=["run", "seed", "verdict", "operations", "seconds"])
-    incomplete = len(verdicts) < requested
-    return f"{table}\n\nstopped early: {len(verdicts)} of {requested} runs finished" if incomplete else table

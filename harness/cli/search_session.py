@@ -309,7 +309,6 @@ class RealSession(Session):
     """The version that the latest run recorded."""
 
     def _explore(self, progress: BatchProgress, max_runs: int | None) -> None:
-        progress.line_every_s *= 3  # each run prints its own lines
         with open_trials(self.store, progress, self.executor, self.jobs, is_remote=self.is_remote) as trials:
             progress.status = lambda: [*trials.status(), self._run_counts()]
             if self.last_search:

@@ -41,7 +41,8 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
 
     def report(check: Check) -> None:
         checks.append(check if check.ok is False else check._replace(hint=""))
-        echo(_format(checks[-1]), err=as_json)
+        if not check.unsupported_fault:
+            echo(_format(checks[-1]), err=as_json)
 
     async def main() -> Deployment:
         display = PlainDisplay(Progress(), Console(stderr=True))
@@ -57,6 +58,8 @@ def check_system(options: Mapping[str, Any], *, as_json: bool) -> bool:
             deployment = asyncio.run(main())
         except asyncio.CancelledError:
             raise KeyboardInterrupt from None
+    if names := ", ".join(filter(None, (check.unsupported_fault for check in checks))):
+        echo(_format(Check("unsupported faults", None, f"{names} (--json says why)")), err=as_json)
     failed = sum(check.ok is False for check in checks)
     guessed = plan.backend.has_guesses and "(guess)" in table
     if deployment.correction or (guessed and not failed):

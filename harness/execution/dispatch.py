@@ -126,7 +126,7 @@ def _with_seed(experiment: Experiment, number: int) -> Experiment:
 def _name(experiment: Experiment, number: int) -> str:
     if experiment.name is None:
         return f"{datetime.now(UTC):%Y%m%dT%H%M%S}-{experiment.seed}"
-    return experiment.name if experiment.runs == 1 else f"{experiment.name}-{number + 1}"
+    return experiment.name if experiment.runs == 1 and not number else f"{experiment.name}-{number + 1}"
 
 
 def execute(

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 import shlex
 from pathlib import Path
+from tarfile import DIRTYPE, SYMTYPE, TarFile, TarInfo
 from typing import Any, Final
 
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.plugins.backend import Cluster, ProvidesServers
+from raftstorm.harness.plugins.backend import Cluster, FileContent, ProvidesServers
 from raftstorm.harness.plugins.node import Node
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import encodable
@@ -15,6 +16,7 @@ from raftstorm.results.storage.store import DATA, RunFolder
 
 MAX_BYTES: Final = 200_000_000
 """The limit for each node."""
+CHUNK_BYTES: Final = 1 << 20
 
 
 class DataCopy:
@@ -30,20 +32,47 @@ class DataCopy:
             self.omitted[name] = f"over the limit of {MAX_BYTES // 10**6} MB"
         return size <= self._bytes_left and ".." not in Path(name).parts and not name.startswith("/")
 
-    def add(self, name: str, content: bytes) -> None:
+    def add(self, name: str, content: FileContent) -> None:
         """Raises OSError."""
-        written = content.rstrip(b"\0")  # preallocated space stays a hole, and does not count
+        if isinstance(content, bytes):
+            self._write(name, {0: content.rstrip(b"\0")}, len(content))
+        elif self.admits(name, 0):
+            self._add_entry(name, *content)
+
+    def _add_entry(self, name: str, entry: TarInfo, archive: TarFile | None) -> None:
+        if entry.isdir():
+            self._path(mask(name)).mkdir(exist_ok=True)
+        elif entry.islnk() and (original := entry.linkname) in self.sizes:
+            self._path(mask(name)).hardlink_to(self._directory / original)
+            self.sizes[encodable(name)] = self.sizes[original]
+        elif entry.isreg() and archive and (file := archive.extractfile(entry)):
+            chunks = {}
+            for offset in range(0, entry.size, CHUNK_BYTES):
+                chunks[offset] = file.read(CHUNK_BYTES).rstrip(b"\0")
+                if not self.admits(name, sum(map(len, chunks.values()))):
+                    return
+            self._write(name, chunks, entry.size)
+        else:
+            self.omitted[name] = "was there before the run" if entry.isreg() else "a link or a special file"
+
+    def _write(self, name: str, chunks: dict[int, bytes], size: int) -> None:
+        """The zeros between the chunks, such as preallocated space, stay holes and do not count."""
+        written = b"".join(chunks.values())
         if mask(written, foreign=True) != written or mask(name) != name:
             self.omitted[name] = "has a masked value"
             return
-        path = self._directory / name
-        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        path.parent.mkdir(parents=True, exist_ok=True)
-        with path.open("wb") as file:
-            file.write(written)
-            file.truncate(len(content))
+        with self._path(name).open("wb") as file:
+            for offset, chunk in chunks.items():
+                file.seek(offset)
+                file.write(chunk)
+            file.truncate(size)
         self._bytes_left -= len(written)
-        self.sizes[encodable(name)] = len(content)
+        self.sizes[encodable(name)] = size
+
+    def _path(self, name: str) -> Path:
+        self._directory.mkdir(mode=0o700, parents=True, exist_ok=True)
+        (self._directory / name).parent.mkdir(parents=True, exist_ok=True)
+        return self._directory / name
 
 
 async def keep_data(cluster: Cluster, node: Node, folder: RunFolder) -> dict[str, Any]:
@@ -61,10 +90,14 @@ async def keep_data(cluster: Cluster, node: Node, folder: RunFolder) -> dict[str
 
 async def _read_through_shell(node: Node, copy: DataCopy) -> None:
     """The data directory was empty when the run began. Small files come first, so that the most fit."""
-    found = await node.control.run(f"find {shlex.quote(node.layout.data)}/ -type f -printf '%s %P\\0'")
-    entries = (entry.split(" ", 1) for entry in found.stdout.split("\0")[:-1])
-    for size, name in sorted((int(size), name) for size, name in entries):
-        if copy.admits(name, size):
+    found = await node.control.run(f"find {shlex.quote(node.layout.data)}/ -mindepth 1 -printf '%s %y %P\\0'")
+    entries = (entry.split(" ", 2) for entry in found.stdout.split("\0")[:-1])
+    for size, kind, name in sorted((int(size), kind, name) for size, kind, name in entries):
+        if kind != "f":
+            entry = TarInfo(name)
+            entry.type = DIRTYPE if kind == "d" else SYMTYPE
+            copy.add(name, (entry, None))
+        elif copy.admits(name, size):
             try:
                 copy.add(name, await node.control.read_file(f"{node.layout.data}/{name}"))
             except CannotRun:

@@ -135,7 +135,7 @@ class _Servers:
     cluster: Cluster
     monitor: Monitor
     run_file: _RunFile
-    display: Display
+    echo: Callable[[str], None]
     control: ControlServer
 
     def __post_init__(self) -> None:
@@ -175,7 +175,7 @@ class _Servers:
 
     def _on_failed_restart(self, description: str, exited: ServerExit) -> None:
         text = f"{description} (a restart failed, and will be tried again)"
-        self.display.echo(f"server exited {text}")
+        self.echo(f"server exited {text}")
         self.control.publish({"event": "crash", "at_s": round(exited.time / 1e9, 3), "text": text})
 
     async def on_crash(self, crash: ServerExit, end_main_phase: Callable[[], None]) -> None:
@@ -185,14 +185,14 @@ class _Servers:
             await self.accidents.check_unsupported_calls(crash, await self.read_log(crash.node) or "")
         text = await self.watcher.describe(crash)
         log.error("%s", text)
-        self.display.echo(f"server crashed {text}")
+        self.echo(f"server crashed {text}")
         self.control.publish({"event": "crash", "at_s": round(crash.time / 1e9, 3), "text": text})
         self.run_file.save(exits=msgspec.to_builtins(self.watcher.exits))
         if not is_promised(withdrawals(self.plan), NO_CRASHES, crash.node):
             with suppress(ServerEnded):  # that is its next crash
                 await self._restart(crash.node)
             return
-        if crash.node in self._crashed:
+        if crash.node in self._crashed or crash.repeated:
             self.run_file.save(crash_loop=crash.node)
             raise CannotRun(f"The run ended early, because {crash.node} keeps crashing.")
         self._crashed.add(crash.node)
@@ -268,6 +268,10 @@ class Runner:
         finally:
             self._control.set_handler(None)
             phase["end"] = self._clock()
+
+    def _echo_detail(self, text: str) -> None:
+        if self._progress.notices is None:
+            self._display.echo(text)
 
     # Step 1: deploy.
 
@@ -346,14 +350,14 @@ class Runner:
             monitor.unawaited = unawaited
         self._progress.leader = lambda: _describe_leader(monitor)
         servers = _Servers(
-            self._plan, self._system, world, cluster, monitor, self._run_file, self._display, self._control
+            self._plan, self._system, world, cluster, monitor, self._run_file, self._echo_detail, self._control
         )
         self._stacks = StackCapture(cluster.nodes, self._folder, servers.read_log)
         monitor.start()
         try:
             await self._start_up(world, cluster, monitor, servers.watcher)
             await self._record_version(world, cluster)
-            self._run_file.save(setup=await describe_setup(self._plan, cluster))
+            self._run_file.save(setup=await describe_setup(self._plan, cluster, self._folder))
             await self._record_history(world, cluster, servers)
         finally:
             monitor.stop()
@@ -568,7 +572,7 @@ class Runner:
             self._run_file.save(blocked_calls=self._system.blocked_calls())
         await stacks.take(may_end_servers=may_end_servers)
         if any(self._folder.path.glob(f"nodes/*/{STACKS}")):
-            self._display.echo(f"the servers' stacks are in {self._folder.node_folder('*') / STACKS}")
+            self._echo_detail(f"the servers' stacks are in {self._folder.node_folder('*') / STACKS}")
 
     async def keep_data(self) -> None:
         """Copies the nodes' files. It needs `teardown`."""
@@ -577,7 +581,7 @@ class Runner:
         data = {node.name: await keep_data(self._cluster, node, self._folder) for node in self._cluster.nodes}
         self._run_file.save(data=data)
         if any(each["files"] for each in data.values()):
-            self._display.echo(f"the servers' files are in {self._folder.node_folder('*') / DATA}")
+            self._echo_detail(f"the servers' files are in {self._folder.node_folder('*') / DATA}")
 
 
 def _node_metadata(node: Node) -> dict[str, Any]:

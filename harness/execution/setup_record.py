@@ -1,6 +1,6 @@
 """Records what a bug report says about the test: the servers' commands and settings, the client's code, and its files.
 
-A report is made from the stored run alone, perhaps on another machine, and may be published.
+No pattern finds every password, so run.json gets only the names of the files.
 """
 
 from __future__ import annotations
@@ -9,7 +9,7 @@ import inspect
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from functools import lru_cache
 from pathlib import Path
@@ -25,6 +25,8 @@ from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.storage.masking import looks_secret, mask_settings
+from raftstorm.results.storage.sanitize import to_json
+from raftstorm.results.storage.store import SOURCES, RunFolder, write_atomically
 
 MAX_FILE_BYTES: Final = 8000
 MAX_FILES: Final = 6
@@ -34,12 +36,16 @@ _COMMENT: Final = re.compile(r'(?:^|\s)#.*|^\s*"""(?s:.*?)"""', re.MULTILINE)
 _IMPORT: Final = re.compile(r"^ *(?:from|import) \.?([\w.]+)(?: import (\w+))?", re.MULTILINE)
 
 
-async def describe_setup(plan: Plan, cluster: Cluster) -> dict[str, Any]:
-    """Returns the `setup` of run.json."""
-    if isinstance(cluster, ProvidesServers):
-        setups = cluster.server_setups()
-    else:
-        setups = {node.name: await _started_by_system(node) for node in cluster.nodes}
+async def describe_setup(plan: Plan, cluster: Cluster, folder: RunFolder) -> dict[str, Any]:
+    """Returns the `setup` of run.json, and stores the sources if the plan asks for that."""
+    setups = cluster.server_setups() if isinstance(cluster, ProvidesServers) else {}
+    if plan.keeps_sources:
+        setups = setups or {node.name: await _started_by_system(node) for node in cluster.nodes}
+        write_atomically(folder.path / SOURCES, to_json(_masked_sources(plan, setups)))
+    return {"files": _local_files(plan, [path for setup in setups.values() for path in setup.inputs])}
+
+
+def _masked_sources(plan: Plan, setups: Mapping[str, ServerSetup]) -> dict[str, Any]:
     servers = {}
     secrets: dict[str, str] = {}
     for name, setup in setups.items():
@@ -48,9 +54,11 @@ async def describe_setup(plan: Plan, cluster: Cluster) -> dict[str, Any]:
             (path, mask_settings(text, secrets)) for path, text in files.items() if _is_configuration(path, text)
         ]
         command = " ".join(re.sub(r"^'(\w+=)", r"\1'", shlex.quote(word)) for word in setup.command)
-        servers[name] = {"command": mask_settings(command, secrets), "files": dict(settings[:MAX_FILES])}
-    inputs = [path for setup in setups.values() for path in setup.inputs]
-    return {"servers": servers, "code": _client_code(plan, secrets), "files": _local_files(plan, inputs)}
+        servers[name] = {
+            "command": mask_settings(command, secrets, is_command=True),
+            "files": dict(settings[:MAX_FILES]),
+        }
+    return {"servers": servers, "code": _client_code(plan, secrets)}
 
 
 async def _started_by_system(node: Node) -> ServerSetup:

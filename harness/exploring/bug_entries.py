@@ -205,7 +205,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
 
 
 def headings_of(entries: Sequence[BugEntry]) -> list[Heading[BugEntry]]:
-    return by_heading(entries, lambda entry: entry.group)
+    return by_heading(entries, lambda entry: entry.group, has_reproducer=lambda entry: entry.schedule)
 
 
 def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool = False) -> Iterator[str]:

@@ -72,7 +72,7 @@ class Occurrence(NamedTuple):
 
     @property
     def sighting(self) -> Sighting:
-        return Sighting(self.failure, classes_in(self.after), self.listed.returned)
+        return Sighting(self.failure, classes_in(self.after), self.listed.returned, self.listed.has_leader)
 
     @property
     def key(self) -> Key:

@@ -98,6 +98,7 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     suspects: tuple[Suspect, ...] = ()
     hides_others: bool = msgspec.field(default=False, name="spoils")
     """True if it kept the run from showing other failures."""
+    has_leader: bool | None = None
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)

@@ -9,7 +9,7 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
-from raftstorm.checkers.promises import were_checked
+from raftstorm.checkers.promises import DURABILITY, violated_promise, were_checked
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.machine_load import CpuUse
@@ -76,11 +76,21 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
         missing_faults=_missing_faults(verdict),
         promises=were_checked(stored.promises),
         recurred=bool(same) if run.schedule else None,
+        may_hide_it=run.schedule is not None and not same and _may_hide(run.schedule, stored),
         circumstances=tuple(dict.fromkeys(circumstances)),
         figures={} if starved or run.schedule or run.search else extract_metrics(verdict),
         assertions=next((each["details"]["covered"] for each in verdict["checkers"] if _has_assertions(each)), {}),
     )
     return separate_expected(entry, run.expectation)
+
+
+def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict) -> bool:
+    failure, checked = schedule.target.failure, were_checked(verdict.promises)
+    needed = [violated_promise(failure.workload or failure.checker, failure.kind, {})]
+    needed += [DURABILITY] if schedule.options.get("final-restart") else []
+    return False in map(checked.get, needed) or any(
+        map(schedule.target.is_indistinguishable_from, sightings_in(verdict))
+    )
 
 
 def _missing_faults(verdict: Mapping[str, Any]) -> tuple[str, ...]:

@@ -43,7 +43,6 @@ if TYPE_CHECKING:
 
 INVESTIGATION_SHARE: Final = 0.2
 """The budget share reserved for replays, bisection, shrinking and paired runs. Unused time goes back to the matrix."""
-LINE_EVERY_S: Final = 60.0
 
 MAX_REPLAYS: Final = 4
 """The number of failing seeds that are replayed for one failure."""
@@ -64,7 +63,6 @@ def run_session(
         show_progress("running", budget_s, used_s=store.used_s()) as progress,
         open_runners(cluster, progress.refresh, jobs) as runners,
     ):
-        progress.line_every_s = LINE_EVERY_S
         progress.status = lambda: [f"{format_counts(store.entries)}; {total} planned"]
         progress.echo(f"nightly run with seed {store.manifest.seed}, in {store.folder}")
         scheduler = Scheduler(store, runners, progress, keep_valid=settings.keep.valid != NUMBERS)

@@ -11,6 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Coroutine, Iterable
 from dataclasses import dataclass, field
 from enum import Enum, auto
 from pathlib import Path
+from tarfile import TarFile, TarInfo
 from typing import Any, ClassVar, Final, NamedTuple, Protocol, runtime_checkable
 
 import msgspec
@@ -161,14 +162,20 @@ class ServerSetup(NamedTuple):
     """The local files and directories that it is built from or mounts."""
 
 
+FileContent = bytes | tuple[TarInfo, TarFile | None]
+"""An entry of an archive can also be a directory or a link. A file without its archive is older than the run."""
+
+
 @runtime_checkable
 class ProvidesServers(Protocol):
     """A cluster whose servers have their settings and their data outside the nodes' layout."""
 
     def server_setups(self) -> dict[str, ServerSetup]: ...
 
-    async def read_data(self, name: str, admits: Callable[[str, int], bool], add: Callable[[str, bytes], None]) -> None:
-        """Passes each regular file that a node wrote to `add`, if `admits` takes its size. Raises CannotRun."""
+    async def read_data(
+        self, name: str, admits: Callable[[str, int], bool], add: Callable[[str, FileContent], None]
+    ) -> None:
+        """Passes each of a node's files to `add`: as bytes only if `admits` takes its size. Raises CannotRun."""
 
 
 @runtime_checkable

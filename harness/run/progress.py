@@ -22,6 +22,7 @@ from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import for_terminal, printable
 
 REFRESH_S = 0.25
+LINE_EVERY_S = 60.0
 RATE_OVER_S = 2.0
 SERVING = ("main", "healing", "final reads", "reads after restart")
 """Phases in which clients can reach nodes. In other phases a rate, a leader and faults would be misleading."""
@@ -45,8 +46,8 @@ class Progress:
     """Describes the leader. The text is empty for a system that has none."""
     faults: dict[str, str] = field(default_factory=dict)
     """Active faults, by id."""
-    line_every_s: float = 5.0
-    """The interval between progress lines when stderr is not a terminal."""
+    notices: set[str] | None = None
+    """What a series has printed so far, if it gives each run only one line and repeats no notice."""
     is_building: bool = False
     """True while images are built or pulled."""
     is_out_of_time: bool = False
@@ -58,6 +59,12 @@ class Progress:
 
     def note(self, detail: str) -> None:
         self.detail = detail
+
+    def is_news(self, notice: str) -> bool:
+        printed = set() if self.notices is None else self.notices
+        is_new = notice not in printed
+        printed.add(notice)
+        return is_new
 
     def observe(self, event: Event) -> None:
         """Counts one recorded event."""
@@ -137,7 +144,7 @@ class Display(Protocol):
 
 
 class PlainDisplay:
-    """Prints a line at every change of phase, and every few seconds."""
+    """Prints a line at every change of phase, and once a minute."""
 
     def __init__(self, progress: Progress, console: Console) -> None:
         self._progress = progress
@@ -156,12 +163,13 @@ class PlainDisplay:
         self._progress.sample()
         phase, shown_s = self._last_line
         now = self._progress.now_s()
-        if phase != self._progress.phase or now - shown_s >= self._progress.line_every_s:
+        if (phase != self._progress.phase and self._progress.notices is None) or now - shown_s >= LINE_EVERY_S:
             self._last_line = (self._progress.phase, now)
             self.echo(self._progress.line())
 
     def echo(self, text: str) -> None:
-        self._console.print(for_terminal(text), markup=False, highlight=False, soft_wrap=True)
+        if self._progress.is_news(text):
+            self._console.print(for_terminal(text), markup=False, highlight=False, soft_wrap=True)
 
 
 class LiveDisplay:
@@ -186,7 +194,8 @@ class LiveDisplay:
         self._live.update(self._progress.view(), refresh=True)
 
     def echo(self, text: str) -> None:
-        self._console.print(for_terminal(text), markup=False, highlight=False)
+        if self._progress.is_news(text):
+            self._console.print(for_terminal(text), markup=False, highlight=False)
 
 
 def panel(progress: Progress) -> Group:

@@ -120,7 +120,9 @@ def failure_list(request: Request) -> Response:
     return render(
         request,
         "failures.html.j2",
-        searched=by_heading(searched_bugs, lambda bug: bug.entry.group, lambda bug: bug.system),
+        searched=by_heading(
+            searched_bugs, lambda bug: bug.entry.group, lambda bug: bug.system, lambda bug: bug.entry.schedule
+        ),
         groups=other_groups,
         system_names=_system_names(store, nightly),
         failure_title=failure_title,

@@ -123,6 +123,14 @@ class Failure(msgspec.Struct, frozen=True, order=True):
         sites_agree = is_same_exit or _agree(self._known_site, other._known_site)
         return sites_agree and _triggers_agree(self.trigger, other.trigger)
 
+    def is_other_crash_than(self, other: Failure) -> bool:
+        """Returns True if two crashes differ in more than a reworded message or moved code can explain."""
+        if _LAST_WORDS.match(self.site) and _LAST_WORDS.match(other.site):
+            return self.certain_site != other.certain_site
+        error, _, location = self.site.rpartition(" at ")
+        other_error, _, other_location = other.site.rpartition(" at ")
+        return bool(error and other_error) and error != other_error and location != other_location
+
     @property
     def certain_site(self) -> str:
         """The site as release 0.9 stored it: without a last log line, which may be unrelated to the exit."""

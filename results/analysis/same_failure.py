@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.silences import HAS_LEADER
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import (
     DELETED_VALUE,
@@ -25,7 +26,7 @@ from raftstorm.results.analysis.failure_signature import (
     harm_of,
     signatures,
 )
-from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain
 
 LOST: Final = "lost"
@@ -50,6 +51,8 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
     classes: tuple[str, ...] = ()
     returned: bool = False
     """True if the value that the anomaly calls lost was read again."""
+    has_leader: bool | None = None
+    """Whether a node claimed to lead during an outage, if that is known."""
 
     @property
     def harm(self) -> str:
@@ -61,7 +64,9 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def recurs_as(self, other: Sighting) -> bool:
         """Returns whether `other`, from a later run, is the same failure."""
-        first, second = (replace(each.failure, system="", trigger="") for each in (self, other))
+        first, second = (
+            replace(each, system="", trigger="", site=each.certain_site) for each in (self.failure, other.failure)
+        )
         if second.pattern and not first.pattern:  # an expected failure cannot stand in for an unexpected one
             return False
         if self.classes and other.classes and set(self.classes).isdisjoint(other.classes):
@@ -69,7 +74,7 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
         if first.rule and second.rule:  # a violated invariant, or the site of a crash, says more than the harm
             return first.has_name_of(second)
         if self.harm or other.harm:
-            return self.harm == other.harm
+            return self.harm == other.harm and {self.has_leader, other.has_leader} != {True, False}
         return first.symptom == second.symptom or first.may_be(second)
 
     def may_pass_for(self, other: Sighting) -> bool:
@@ -79,11 +84,13 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
         return is_alike and not set(self.classes).isdisjoint(other.classes)
 
     def is_indistinguishable_from(self, other: Sighting) -> bool:
-        """Returns True if a run with `other` is no evidence that this failure is gone."""
+        """Returns True if a run with `other` may show this bug in another form."""
         mine, theirs = self.failure, other.failure
         is_clearer = self.is_vague and harm_of(theirs) is Harm.WRONG_DATA
-        is_same_exit = mine.site != mine.certain_site == theirs.certain_site
-        return is_clearer or is_same_exit or self.is_obscured_by(other)
+        alike = replace(self, has_leader=None)
+        if mine.site and theirs.site and not mine.is_other_crash_than(theirs):
+            alike = replace(alike, failure=theirs)
+        return is_clearer or self.may_pass_for(other) or alike.recurs_as(other) or alike.is_obscured_by(other)
 
     def is_obscured_by(self, other: Sighting) -> bool:
         """Returns True if `other` has this harm without any fault. No run can then show that this one needs a fault."""
@@ -107,7 +114,8 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
             "without any fault" if each == triggers.NO_FAULT else triggers.describe(each) for each in self.classes
         )
         expected = " (expected)" if self.failure.pattern else ""
-        return FailureGroup((observed,)).title + (f", {plain(when, 200)}" if when else "") + expected
+        leader = " without a leader" if self.has_leader is False else ""
+        return FailureGroup((observed,)).title + leader + (f", {plain(when, 200)}" if when else "") + expected
 
 
 def classes_in(circumstances: Collection[str]) -> tuple[str, ...]:
@@ -117,6 +125,10 @@ def classes_in(circumstances: Collection[str]) -> tuple[str, ...]:
     return tuple(each for each in triggers.CLASSES if each in named)
 
 
+def has_leader(anomalies: Collection[StoredAnomaly]) -> bool | None:
+    return next((bool(each.details[HAS_LEADER]) for each in anomalies if HAS_LEADER in each.details), None)
+
+
 def sightings_in(verdict: AnyVerdict) -> dict[Sighting, list[int]]:
     """Returns what a run shows, each with the positions of its anomalies."""
     stored = decode_verdict(verdict)
@@ -124,7 +136,9 @@ def sightings_in(verdict: AnyVerdict) -> dict[Sighting, list[int]]:
     for position, symptom in signatures({}, stored).items():
         anomaly = stored.anomalies[position]
         classes = classes_in(triggers.circumstances_of(anomaly))
-        sighting = Sighting(replace(symptom, system=""), classes, "returned_ns" in anomaly.details)
+        sighting = Sighting(
+            replace(symptom, system=""), classes, "returned_ns" in anomaly.details, has_leader([anomaly])
+        )
         sightings.setdefault(sighting, []).append(position)
     for sighting, positions in list(sightings.items()):
         if all(stored.anomalies[position].details.get(triggers.MISSED_DELETE) for position in positions):

@@ -21,7 +21,7 @@ from raftstorm.results.model.run_model import RunModel
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.failure_curve import Curve, read_curve
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.store import BUG_REPORT, DATA, STACKS, RunFolder
+from raftstorm.results.storage.store import DATA, STACKS, RunFolder
 from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import mapping, mappings, plain, whole
 
@@ -107,7 +107,7 @@ def load_run(path: Path, recording: Recording | None = None) -> RunData:
         logs=_or_note(partial(_logs, folder), [], missing),
         missing=missing,
         replay_command=plain(replay_command(path), 4000) if (path / "run.json").is_file() else None,
-        bug_report=folder.text_of(BUG_REPORT),
+        bug_report=folder.public_bug_report(),
         stacks=sorted(file.parent.name for file in path.glob(f"nodes/*/{STACKS}")),
         kept_data=_kept_data(folder, run, str(mapping(mapping(verdict).get("cause")).get("text"))),
         messages=folder.messages_path if folder.messages_path.is_file() else None,

@@ -18,7 +18,7 @@ from raftstorm.results.nightly.comparison import CurrentFailure
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import command_for, replay_command
-from raftstorm.results.storage.store import BUG_REPORT, DATA
+from raftstorm.results.storage.store import BUG_REPORT, DATA, SOURCES, RunFolder
 
 FOLDER: Final = "failures"
 MAX_BYTES: Final = 19_000_000
@@ -105,12 +105,15 @@ def run_files(folder: Path, run: str) -> Iterator[Path]:
         if Path(directory).parent.name == "nodes" and DATA in subdirectories:  # a server's files may hold anything
             subdirectories.remove(DATA)
         for path in (Path(directory, name) for name in sorted(names)):
-            if path.is_file() and not path.is_symlink() and path.name != OMITTED:
+            if path.is_file() and not path.is_symlink() and path.name not in (OMITTED, SOURCES):
                 yield path
 
 
 def link_or_copy(source: Path, target: Path) -> None:
     target.parent.mkdir(parents=True, exist_ok=True)
+    if source.name == BUG_REPORT:
+        target.write_text(RunFolder(source.parent).public_bug_report(), "utf-8")
+        return
     try:
         os.link(source, target)
     except OSError:  # some file systems have no hard links

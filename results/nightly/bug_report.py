@@ -1,18 +1,19 @@
 """Writes a failing run as a bug report in Markdown, for a maintainer who has never heard of raftstorm.
 
-The same text goes beside a reproducer and into the issue of a night. It is made from the stored run alone, in which
-secrets are already masked. Whatever a server or a user wrote is in a code span or block, wherever it could be taken
+The text goes beside a reproducer and into the issue of a night. Only the former quotes the user's code and settings,
+which may have passwords. Whatever a server or a user wrote is in a code span or block, wherever it could be taken
 for markup: GitHub makes mentions and links even of escaped text.
 """
 
 from __future__ import annotations
 
+import json
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import groupby
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 from msgspec.structs import replace
 
@@ -39,7 +40,7 @@ from raftstorm.results.storage.claims import Cause, Claim
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import mask_settings
 from raftstorm.results.storage.sanitize import encodable, for_terminal
-from raftstorm.results.storage.store import BUG_REPORT, STACKS, RunFolder, write_atomically
+from raftstorm.results.storage.store import BUG_REPORT, PRIVATE_PART, SOURCES, STACKS, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, whole
 from raftstorm.results.views.headline import Headline, headline
@@ -73,11 +74,15 @@ _POWER_FAILURE: Final = (
 def write_bug_report(folder: RunFolder, failure: Failure) -> None:
     """Writes the report of a reduced run into its directory. Raises StoreError."""
     if blocks := report_blocks(folder, failure):
+        if sources := json.loads(folder.text_of(SOURCES) or "{}"):
+            blocks += [PRIVATE_PART, *_section("Servers", _limited(_servers(sources)))]
+            blocks += _section("Requests", _requests(failure.workload, sources))
         write_atomically(folder.path / BUG_REPORT, encode(blocks))
+    (folder.path / SOURCES).unlink(missing_ok=True)
 
 
 def stored_bug_report(run: Path | None) -> str:
-    return RunFolder(run).text_of(BUG_REPORT) if run else ""
+    return RunFolder(run).public_bug_report() if run else ""
 
 
 def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
@@ -104,8 +109,6 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
         *_section("Expected behaviour", _expected(failure, verdict, evidence)),
         *_section("Observed behaviour", [*_observed(found, anomaly, is_informative), *_errors(anomaly, evidence)]),
         *_section("Logs", [*_limited(_logs(anomaly, cause, evidence)), stacks]),
-        *_section("Servers", _limited(_servers(evidence))),
-        *_section("Requests", _requests(anomaly, evidence)),
         *_section("Reproducing it", _reproduction(folder, evidence)),
     ]
 
@@ -143,10 +146,10 @@ def _setup(evidence: Evidence) -> Iterator[str]:
     yield from (f"{label}: {value}" for label, value in facts.items() if value)
 
 
-def _servers(evidence: Evidence) -> Iterator[str]:
+def _servers(setup: Mapping[str, Any]) -> Iterator[str]:
     """Yields each distinct command and configuration file, with the servers that have it."""
     users: dict[tuple[str, str], list[str]] = {}
-    for name, server in mapping(mapping(evidence.run.get("setup")).get("servers")).items():
+    for name, server in mapping(setup.get("servers")).items():
         for title, text in {
             "The command": mapping(server).get("command"),
             **mapping(mapping(server).get("files")),
@@ -157,9 +160,8 @@ def _servers(evidence: Evidence) -> Iterator[str]:
         yield f"{escape(f'{title} of {join_and(names)}:')}\n\n{fenced(text, 'text')}"
 
 
-def _requests(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
-    code = mapping(mapping(evidence.run.get("setup")).get("code"))
-    workload = anomaly.checker.rpartition(": ")[0]
+def _requests(workload: str, setup: Mapping[str, Any]) -> Iterator[str]:
+    code = mapping(setup.get("code"))
     parts = [code.get(""), code[workload]] if workload and workload in code else code.values()
     if sources := dict.fromkeys(str(source) for part in parts for source in listing(part)):
         yield "The clients send their requests with this Python code:"

@@ -179,6 +179,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Set if this run replayed a short schedule instead of the cell's own faults."""
     recurred: bool | None = None
     """Whether it then showed the same failure. Earlier releases did not store that."""
+    may_hide_it: bool = False
+    """True if it instead had a failure that may be the same bug, or did not check the violated promise."""
     circumstances: tuple[tuple[Failure, str], ...] = ()
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
     found: SearchFinding | None = None
@@ -229,7 +231,7 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
 
     def could_show(self, group: FailureGroup) -> bool:
         """Returns True if this run counts as evidence of whether the given failure exists."""
-        if not self.has_verdict:
+        if not self.has_verdict or (self.may_hide_it and self.replays(group)):
             return False
         expected_by_cell = restore_groups(self.expected) + restore_groups(self.tolerated)
         if any(group.matches(expected) for expected in expected_by_cell):

@@ -26,14 +26,21 @@ _SECRET_NAME: Final = re.compile(
     re.IGNORECASE,
 )
 _PUBLIC_NAME: Final = re.compile(r"_(FILE|PATH|DIR|NAME|ID|USER|ENABLED)$|(PUBLIC|CACHE)_KEY$", re.IGNORECASE)
-_URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+)@")
+_URL_PASSWORD: Final = re.compile(r"://[^\s/:@]*:([^\s/@]+(?:@\w+)?)@")
 _ORDINARY: Final = re.compile(rb".{,7}|[A-Za-z][a-z_ -]{,14}|[\d.]{,19}")
 _MASK: Final = re.compile(r"\[masked ([\w.-]+)\]")
 _NAME: Final = r"[\w.-]{1,80}+"
-_VALUE: Final = re.compile(r"""(?P<quote>["'])?(?P<value>(?(quote)(?:(?!(?P=quote)).)|[^\s"'])+)""")
-_ASSIGNMENT: Final = rf"""(?<![\w.-])(?P<name>{_NAME})["']?(?:: str| {{,40}}) ?[=:] {{,40}}(?:[br](?=["']))?"""
+_VALUE: Final = re.compile(r"""(?P<quote>["'])?(?P<value>(?(quote)(?:\\.|(?!(?P=quote)).)|[^\s"'])+)""")
+_ASSIGNMENT: Final = (
+    rf"""(?<![\w.-])(?P<name>{_NAME})(?:["']]?)?(?:: str|[ \t]{{,40}}) ?[=:]>?[ \t]{{,40}}"""
+    r"""(?:[\w.]{1,40}\(["']\w{1,80}["'], ?)?(?:[brf](?=["']))?"""  # the default in getenv("NAME", "value")
+)
+_LINE_SETTING: Final = re.compile(
+    rf"""(?m)^(?P<indent>[ \t]*+)(?:[#{{-] ?)?["']?(?P<name>{_NAME})["']?(?!=["'])(?:[ \t]*+[=:,]>?|[ \t])[ \t]*+"""
+)
 _OTHER_PASSWORD: Final = re.compile(
     r"""( <\w{,40}(?:password|secret)> | (?:password|identified\ by)\ ' | Bearer\  | auth-pass\ \S{1,80}\ +
+        | password</name>\s{,40}<value> | -\w{,20}pass(?:word)?["'],\ ?["'] | sentinel-pass\ + | :\ Basic\ +
         | auth=\([^,()]{1,80},\ ?["']
         | ["'](?:\w{1,20}=[^\s"',]{1,80}[ ;]){,9}password=  # a connection string within code
         | :(?=[^\s:@]{1,80}@(?:tcp|unix)\()
@@ -42,8 +49,10 @@ _OTHER_PASSWORD: Final = re.compile(
 )
 """The usual ways to write a password without assigning it to a name."""
 _DIRECTIVE: Final = rf"(?m)(?:^[ \t]*+| --?)(?P<name>{_NAME})[ \t]++(?![-=:])"
-_PASSWORD_SETTING: Final = re.compile(r"(?:pass|pwd?|auth)$", re.IGNORECASE)
-_NO_SECRET: Final = re.compile(r"(?:true|false|yes|no|on|off|none|\d{,3})$|\$[{(A-Z]|\[masked", re.IGNORECASE)
+_PASSWORD_SETTING: Final = re.compile(r"(?:pass|pwd?|auth|accesskey|privatekey)$", re.IGNORECASE)
+_NO_SECRET: Final = re.compile(
+    r"(?:true|false|yes|no|on|off|none|\d{,3})$|\$(?:\(|\{\w+\}|(?-i:[A-Z_\d]+\b))|\[masked", re.IGNORECASE
+)
 
 
 class Secrets:
@@ -113,11 +122,31 @@ class Secrets:
         return os.environ.get(name, "") if looks_secret(name) else ""
 
 
-def mask_settings(text: str, found_values: dict[str, str] | None = None, *, is_code: bool = False) -> str:
+def _mask_whole_values(text: str, found_values: dict[str, str]) -> str:
+    """In a file, a value extends to the end of its line, and over the more indented lines after it."""
+    parts, position = [], 0
+    for setting in _LINE_SETTING.finditer(text):
+        if setting.start() >= position and _is_secret_setting(name := setting["name"]):
+            value = re.compile(rf".*(?:\n+{setting['indent']}[ \t].*|(?<=\\)\n.*)*").match(text, setting.end())
+            if value and not _NO_SECRET.match(bare := value[0].strip(" \t\r\n,;\"'")):
+                parts += [text[position : value.start()], f"[masked {name}]"]
+                position, found_values[bare] = value.end(), name
+    return "".join(parts) + text[position:]
+
+
+def _is_secret_setting(name: str) -> bool:
+    return (looks_secret(name) and name != "key") or bool(_PASSWORD_SETTING.search(name))
+
+
+def mask_settings(
+    text: str, found_values: dict[str, str] | None = None, *, is_code: bool = False, is_command: bool = False
+) -> str:
     """Masks a command, a configuration or code for publication: also the values that it gives to secret names.
 
     `found_values` collects those with their names, so that later code also has them masked where it names none."""
     found_values = {} if found_values is None else found_values
+    if not (is_code or is_command):
+        text = _mask_whole_values(text, found_values)
     for value, name in found_values.items() if is_code else ():
         text = re.sub(f"""(?<=["']){re.escape(value)}(?=["'])""", f"[masked {name}]", text)
     text = _URL_PASSWORD.sub(lambda url: url[0].removesuffix(f"{url[1]}@") + "[masked password]@", mask(text))
@@ -125,7 +154,7 @@ def mask_settings(text: str, found_values: dict[str, str] | None = None, *, is_c
         parts, position = [], 0
         for setting in re.finditer(prefix, text):
             name = setting["name"].lstrip("-")
-            is_secret = (looks_secret(name) and name != "key") or _PASSWORD_SETTING.search(name)
+            is_secret = _is_secret_setting(name)
             found = _VALUE.match(text, setting.end()) if is_secret and setting.start() >= position else None
             if found and (found["quote"] or not is_code) and not _NO_SECRET.match(found["value"]):
                 parts += [text[position : found.start("value")], f"[masked {name}]"]

@@ -44,6 +44,9 @@ FORMAT: Final = 1
 """The format version of run directories (see format_versions.py)."""
 _NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]{0,79}")
 BUG_REPORT: Final = "bug-report.md"
+SOURCES: Final = "sources.json"
+"""The code and settings of a shrinker's trial, until its bug report is written."""
+PRIVATE_PART: Final = "<!-- The rest quotes your files. Look for passwords in it before you send this report. -->"
 STACKS: Final = "stacks.log"
 DATA: Final = "data"
 
@@ -144,6 +147,10 @@ class RunFolder:
             if path.is_file() and not path.is_symlink():
                 return path.read_text("utf-8", "replace")
         return ""
+
+    def public_bug_report(self) -> str:
+        """Returns the part of the bug report that may be uploaded without anyone reading it."""
+        return self.text_of(BUG_REPORT).partition(f"\n{PRIVATE_PART}\n")[0]
 
     def save_run(self, run: Mapping[str, Any]) -> None:
         self._save("run.json", {"format": FORMAT, **run})

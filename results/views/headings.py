@@ -39,13 +39,16 @@ def heading_key(failure: Failure, trigger: str) -> HeadingKey:
 
 
 def by_heading(
-    entries: Iterable[T], group_of: Callable[[T], FailureGroup], section_of: Callable[[T], Hashable] = lambda _: None
+    entries: Iterable[T],
+    group_of: Callable[[T], FailureGroup],
+    section_of: Callable[[T], Hashable] = lambda _: None,
+    has_reproducer: Callable[[T], object] = lambda _: False,
 ) -> list[Heading[T]]:
-    """Arranges ranked entries. The clearest of each heading is its example, and sections share no heading."""
+    """Arranges ranked entries. An example has a reproducer if possible, and is clear. Sections share no heading."""
 
-    def obscurity(entry: T) -> tuple[bool, int]:
+    def obscurity(entry: T) -> tuple[bool, tuple[bool, int]]:
         observed = group_of(entry).evidence[0]
-        return Sighting(observed.failure, returned=observed.returned).obscurity
+        return not has_reproducer(entry), Sighting(observed.failure, returned=observed.returned).obscurity
 
     headings: dict[Hashable, Heading[T]] = {}
     for position, entry in enumerate(entries):

@@ -6,6 +6,7 @@ import shutil
 import textwrap
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from contextlib import suppress
 from enum import IntEnum
 from math import ceil
 from pathlib import Path
@@ -15,7 +16,9 @@ from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
+from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import replay_command
+from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
     NOT_APPLICABLE,
     NOT_PROVEN,
@@ -27,7 +30,7 @@ from raftstorm.results.storage.stored_verdict import (
     StoredVerdict,
     decode_verdict,
 )
-from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import mapping, plain
 from raftstorm.results.views import availability_text
 from raftstorm.results.views.formatting import SYMBOLS
 from raftstorm.results.views.headline import headlines
@@ -307,6 +310,10 @@ def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:
     if report is None or verdict.not_kept:
         return []
     lines = [f"Report: {report}"]
+    with suppress(StoreError):
+        copies = mapping(RunFolder(report.parent).run().get("data")).values()
+        if any(mapping(each).get("omitted") for each in copies):
+            lines.insert(0, "The copy of the servers' files is incomplete: the report lists what is missing.")
     if verdict.run:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
         if verdict.causes and verdict.causes[0].needs_shrinking:

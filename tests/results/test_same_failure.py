@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reduction
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import Sighting, classes_in, sightings_by_failure
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.views.headings import by_heading
@@ -83,3 +84,11 @@ def test_a_night_replays_a_schedule_for_its_own_failure(shown, recurs):
     run = Mock(schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason="")
     entry = verdict_entry(run, verdict_of(shown))
     assert (entry.shows(schedule.group), len(entry.groups)) == (recurs, 1)
+    assert entry.could_show(schedule.group) == (shown != "stale/power")
+
+
+def test_a_heading_begins_with_the_entry_that_has_a_reproducer():
+    def group_of(name):
+        return FailureGroup((ObservedFailure(replace(finding(name).failure, trigger="power failure"), ""),))
+
+    assert by_heading(["lost", "vague"], group_of, has_reproducer=lambda name: name == "vague")[0].example == "vague"

@@ -41,7 +41,7 @@ from raftstorm.harness.backends.docker.published_ports import wait_published
 from raftstorm.harness.backends.docker.shared_fuse_mounts import create_shared_mount
 from raftstorm.harness.backends.uncancellable_tasks import gather_all, in_thread
 from raftstorm.harness.errors import CannotRun, HelperFailed, PluginError, StartFailed
-from raftstorm.harness.plugins.backend import ClientProbe, ServerSetup, StartHook
+from raftstorm.harness.plugins.backend import ClientProbe, FileContent, ServerSetup, StartHook
 from raftstorm.harness.plugins.node import Address, Node
 from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.node.layout import IMAGE, DeclaredPorts
@@ -144,7 +144,9 @@ class ComposeCluster(DockerCluster):
     def server_setups(self) -> dict[str, ServerSetup]:
         return {name: server_setup(service, self._images[name]) for name, service in self._project.services.items()}
 
-    async def read_data(self, name: str, admits: Callable[[str, int], bool], add: Callable[[str, bytes], None]) -> None:
+    async def read_data(
+        self, name: str, admits: Callable[[str, int], bool], add: Callable[[str, FileContent], None]
+    ) -> None:
         container = self._containers[name]
         holder = await container.call("inspect", partial(self.client.api.inspect_container, self._resource_name(name)))
         # What a volume got from an image or from the host has kept its older time.
@@ -153,7 +155,7 @@ class ComposeCluster(DockerCluster):
         targets = {each.target for each in volumes if each.kind != "inline" and self._project.holds_node_data(each)}
         for target in sorted(targets):
             if not any(target.startswith(f"{outer}/") for outer in targets):
-                await container.call("copy files from", partial(container.read_files, target, since_s, admits, add))
+                await container.call("copy files from", partial(container.read_files, target, since_s, add))
 
     def capabilities(self, world: World, system: System) -> Capabilities:
         unsupported = self._project.unsupported_capabilities(self._traits.data_directory, self._image_volumes)

@@ -26,7 +26,7 @@ from raftstorm.harness.backends.compose.service_definition import Service
 from raftstorm.harness.backends.docker.engine import engine_errors
 from raftstorm.harness.backends.uncancellable_tasks import in_thread
 from raftstorm.harness.errors import CannotRun
-from raftstorm.harness.plugins.backend import ServerSetup
+from raftstorm.harness.plugins.backend import FileContent, ServerSetup
 from raftstorm.harness.plugins.node import CommandResult
 from raftstorm.harness.shell import assertion_files
 from raftstorm.results.storage.masking import mask
@@ -166,19 +166,16 @@ class ServiceContainer:
         earlier = self._earlier_stamped_log if stamped else self._earlier_log
         return earlier + current
 
-    def read_files(
-        self, directory: str, since_s: int, admits: Callable[[str, int], bool], add: Callable[[str, bytes], None]
-    ) -> None:
-        """Passes on the regular files that were modified since a time. It blocks, and works after an exit too."""
+    def read_files(self, directory: str, since_s: int, add: Callable[[str, FileContent], None]) -> None:
+        """Passes on all entries, and the content of those modified since then. It blocks, and works after an exit."""
         chunks, _ = self._api.get_archive(self.name, directory, chunk_size=1 << 16)
         stream: Any = SimpleNamespace(read=lambda size: next(chunks, b""))  # tarfile buffers what it did not ask for
         try:
             with tarfile.open(fileobj=stream, mode="r|") as archive:
                 for entry in archive:
                     name = str(Path(directory).parent / entry.name).lstrip("/")
-                    is_new = entry.isreg() and entry.mtime >= since_s
-                    if is_new and admits(name, entry.size) and (file := archive.extractfile(entry)):
-                        add(name, file.read())
+                    entry.linkname = str(Path(directory).parent / entry.linkname).lstrip("/")
+                    add(name, (entry, archive if entry.mtime >= since_s else None))
         except tarfile.TarError as error:
             raise CannotRun(f"Docker's copy of {directory} is incomplete: {error}.") from error
 

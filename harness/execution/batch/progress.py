@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from math import inf, isfinite
-from typing import Final
 
 from rich.console import Group, RenderableType
 from rich.text import Text
@@ -15,8 +14,6 @@ from rich.text import Text
 from raftstorm.checkers.formatting.durations import format_duration
 from raftstorm.harness.run.interrupts import interruptible
 from raftstorm.harness.run.progress import Progress, display
-
-LINE_EVERY_S: Final = 5.0
 
 
 @dataclass
@@ -57,7 +54,6 @@ def show_progress(phase: str, budget_s: float | None = None, *, used_s: float = 
         phase=phase,
         now_s=lambda: time.monotonic() - started_s,
         budget_s=inf if budget_s is None else budget_s,
-        line_every_s=LINE_EVERY_S,
     )
     with display(progress) as output, interruptible(output.echo) as interrupted:
         progress.refresh, progress.echo, progress.interrupted = output.refresh, output.echo, interrupted

@@ -10,3 +10,4 @@ class Check(NamedTuple):
     ok: bool | None
     found: str
     hint: str = ""
+    unsupported_fault: str = ""

@@ -226,7 +226,7 @@ class _Diagnosis:
         for name in plugins.names("fault"):
             needs = plugins.load("fault", name).needs
             if needs in limitations:
-                yield Check(f"{name} fault", None, f"unsupported: {limitations[needs].reason}")
+                yield Check(f"{name} fault", None, f"unsupported: {limitations[needs].reason}", unsupported_fault=name)
             elif needs in self.plan.limitations:
                 yield Check(f"{name} fault", None, "not tried, because the image was not here yet: run doctor again")
 

@@ -1,7 +1,7 @@
 """Answers whether a failure on real nodes still occurs, is gone, or whether the runs have shown nothing.
 
-"Gone" needs a changed system, runs whose faults took effect, and more of them than luck explains at the rate that the
-same test had on the failing build. The run in which a failure was found is no part of that rate, because it was chosen
+"Gone" needs a changed system, runs that checked the violated promise, and more of them than luck explains at the rate
+of the same test on the failing build. The run that found a failure is no part of that rate, because it was chosen
 for failing. Earlier replays are remembered, so that repeating a command until it passes confirms nothing.
 """
 
@@ -16,21 +16,32 @@ from typing import Annotated, Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.promises import AWAY, violated_promise, were_checked
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.run.config.loading import REPRODUCES
+from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.fingerprint import Fingerprint, fingerprint_of
+from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, trusted_images
 from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
+from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.storage.untrusted_values import mappings, plain, whole
 
 REPLAYS: Final = ".replays"
 MEASURED_RUNS: Final = 5
+ENOUGH_FAILURES: Final = 3
+"""With fewer, a measured rate may be luck. The failing build then runs as a control, up to MAX_CONTROL_RUNS times."""
+MAX_CONTROL_RUNS: Final = 15
+MAX_RUNS: Final = 40
+MAX_UNCOUNTED: Final = 3
+"""A command gives up after this many runs in a row that do not count."""
 MIN_FAULT_SHARE: Final = 0.75
 """A run is evidence of a fix only if, of each kind, this share of the failing run's faults took effect."""
 _Count = Annotated[int, msgspec.Meta(ge=0, le=1_000_000)]
@@ -43,6 +54,10 @@ class Tally(msgspec.Struct, frozen=True):
     def __post_init__(self) -> None:
         if self.failed > self.runs:
             raise ValueError("more runs failed than were made")
+
+    def passes_needed(self, best_of: int = 1) -> int:
+        """Half of the risk is set aside, because a measurement that ends at a failure overestimates the rate."""
+        return clean_runs_needed(self.failed, self.runs, RISK / 2 / best_of)
 
     def __str__(self) -> str:
         return f"{self.failed} of {plural(self.runs, 'run')}"
@@ -57,6 +72,20 @@ class Baseline(msgspec.Struct, frozen=True):
     rate: Tally = Tally()
     best_of: Annotated[int, msgspec.Meta(ge=1, le=100)] = 1
     """The number of schedules that were measured. The best of several may have been lucky, so they share the risk."""
+    promises: tuple[str, ...] = ()
+    """The violated promises. Release 0.10 recorded neither these nor the following fields."""
+    withdrawn: tuple[str, ...] = ()
+    needs_restart: bool = True
+    """False if it is known to have occurred before the final restart."""
+    build: dict[str, Any] = {}
+    """What `trusted_images` needs of run.json."""
+
+    def promises_among(self, made: Mapping[str, bool]) -> Sequence[str]:
+        """Without a record, it may have violated any promise to which its kind of anomaly can belong."""
+        failure = self.sighting.failure
+        details = [dict[str, str](), {AWAY if failure.kind == NO_RECOVERY else "node": ""}]
+        possible = [violated_promise(failure.workload or failure.checker, failure.kind, each) for each in details]
+        return self.promises or [name for name in possible if name in made] or possible
 
 
 class Attempt(msgspec.Struct, frozen=True):
@@ -67,21 +96,32 @@ class Attempt(msgspec.Struct, frozen=True):
     faults: dict[str, int]
     unknown: str = ""
     """Why it was not fully checked."""
+    promises: dict[str, bool] | None = None
+    """Whether each promise that was made was checked. Release 0.10 did not record that."""
+    withdrawn: tuple[str, ...] = ()
+    skipped_restart: bool = False
 
     def shows(self, baseline: Baseline) -> bool:
         return any(map(baseline.sighting.recurs_as, self.sightings))
 
     def obstacle(self, baseline: Baseline) -> str:
         """Says why the absence of the failure from this run would mean nothing."""
-        uncovered = (replace(each, failure=replace(each.failure, pattern="")) for each in self.sightings)
-        if any(map(baseline.sighting.recurs_as, uncovered)):
-            return "--expected covers a failure that is indistinguishable from it"
-        if alike := next(filter(baseline.sighting.is_indistinguishable_from, self.sightings), None):
-            return f"a failure occurred that is indistinguishable from it ({alike.title})"
         for kind, count in baseline.faults.items():
             if (effective := self.faults.get(kind, 0)) < MIN_FAULT_SHARE * count:
                 return f"only {effective} of {plural(count, f'{plain(kind, 60)} fault')} took effect"
-        return self.unknown and f"a run was inconclusive ({self.unknown})"
+        return "an earlier release did not record its checks" if self.promises is None else self.omission(baseline)
+
+    def omission(self, baseline: Baseline) -> str:
+        """Says why the failure may have occurred in this run without being noticed."""
+        if self.unknown or self.promises is None:
+            return self.unknown and f"a run was inconclusive ({self.unknown})"
+        if self.skipped_restart and baseline.needs_restart:
+            return "the final restart was skipped"
+        withdrawn = {entry.partition("@")[0] for entry in self.withdrawn if entry not in baseline.withdrawn}
+        for name in baseline.promises_among(self.promises):
+            if name in withdrawn or not self.promises.get(name):
+                return f'the promise "{plain(name, 60)}" was {"withdrawn" if name in withdrawn else "not checked"}'
+        return ""
 
 
 class Conclusion(StrEnum):
@@ -99,20 +139,15 @@ class Answer(msgspec.Struct):
     after: Tally
     reason: str = ""
     runs_needed: int = 0
-
-    @property
-    def lacks_rate(self) -> bool:
-        """True if runs of the failing build are what is missing."""
-        has_passed = bool(self.changes and self.after.runs and not self.after.failed)
-        return has_passed and not self.before.failed and self.before.runs < MEASURED_RUNS
+    needs_control: bool = False
+    """True if more runs of the failing build would help."""
 
     def describe(self, title: str) -> str:
         change = f"a change of {' and '.join(self.changes)}"
         if self.conclusion is Conclusion.NOTHING:
             return f"Nothing was shown: {title}\n  It did not recur, but {self.reason}."
         if self.conclusion is Conclusion.GONE:
-            doubt = self.reason and f" But {self.reason}."
-            return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since.{doubt}"
+            return f"Gone: {title}\n  It occurred in {self.before} before {change}, and in {self.after} since."
         if self.changes:
             return f"Still fails: {title}\n  It has occurred in {self.after} since {change}."
         return f"Reproduced: {title}\n  It has occurred in {self.before} so far."
@@ -133,8 +168,26 @@ def stored_baseline(content: Mapping[str, Any], name: str) -> Baseline | None:
 def baselines_of(run: Mapping[str, Any], verdict: AnyVerdict) -> list[Baseline]:
     """Returns the failure for which a run was shrunk, or else each of its failures with each class of trigger."""
     if stored := stored_baseline(run, "run.json"):
-        return [stored]
-    return [Baseline(each, fingerprint_of(run), effective_faults(verdict)) for each in distinct_failures([verdict])]
+        return [replace(stored, build=dict(run))]
+    return [baseline_of(each, run, verdict) for each in distinct_failures([verdict])]
+
+
+def baseline_of(sighting: Sighting, run: Mapping[str, Any], verdict: AnyVerdict) -> Baseline:
+    stored, shown = decode_verdict(verdict), sightings_in(verdict)
+    positions = shown.get(sighting) or [at for each in filter(sighting.recurs_as, shown) for at in shown[each]]
+    anomalies = [stored.anomalies[position] for position in positions]
+    restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
+    failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
+    images = {name: {"id": image} for name, image in trusted_images(run).items()}
+    return Baseline(
+        sighting,
+        fingerprint_of(run),
+        effective_faults(stored),
+        promises=tuple(sorted({each.promise for each in anomalies if each.promise})),
+        withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
+        needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
+        build=images and {"images": images, "tested": {IMAGES_SIGNATURE: run["tested"][IMAGES_SIGNATURE]}},
+    )
 
 
 def distinct_failures(verdicts: Sequence[AnyVerdict], known: Sequence[Sighting] = ()) -> list[Sighting]:
@@ -155,15 +208,25 @@ def attempt_of(verdict: Mapping[str, Any]) -> Attempt:
     if verdict.get("interrupted"):
         unknown.append("it was interrupted")
     reason = plain(unknown[0], 200).rstrip(".") if unknown else ""
-    return Attempt(fingerprint_of(run), list(sightings_in(verdict)), effective_faults(verdict), reason)
+    promises, steps = decode_verdict(verdict).promises, mappings(run.get("steps"))
+    return Attempt(
+        fingerprint_of(run),
+        list(sightings_in(verdict)),
+        effective_faults(verdict),
+        reason,
+        promises=were_checked(promises),
+        withdrawn=tuple(entry for each in promises for entry in each.withdrawn),
+        skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
+    )
 
 
 def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results: Path) -> list[Attempt]:
     """Stores attempts beside the runs, and returns the earlier ones at the same failures."""
-    earlier = []
+    earlier, fields = [], ("sighting", "fingerprint", "faults", "rate", "best_of")  # as in release 0.10
+    name = digest_of([{field: getattr(each, field) for field in fields} for each in baselines])
     with suppress(CannotRun, BadInput, OSError):  # the answer then rests on this command's runs
         (results / REPLAYS).mkdir(exist_ok=True)
-        with Journal[Attempt](results / REPLAYS / f"{digest_of(baselines)}.jsonl", Attempt) as journal:
+        with Journal[Attempt](results / REPLAYS / f"{name}.jsonl", Attempt) as journal:
             earlier = list(journal.read())
             for attempt in attempts:
                 journal.append(attempt)
@@ -175,27 +238,41 @@ def answer(baseline: Baseline, attempts: Sequence[Attempt], earlier: Sequence[At
     now = attempts[-1].fingerprint
     changes = now.changes_since(baseline.fingerprint)
 
-    def tally(system: Fingerprint, start: Tally) -> Tally:
+    def runs_of(system: Fingerprint) -> list[Attempt]:
         same_test = [each for each in (*earlier, *attempts) if each.fingerprint.test == now.test]
         runs = [each for each in same_test if not each.fingerprint.changes_since(system)]
-        if changes and system.sources:  # a run with uncommitted changes may have been of either build
-            runs = [each for each in runs if each.fingerprint.sources]
-        shown = [each.shows(baseline) for each in runs if each.shows(baseline) or not each.obstacle(baseline)]
-        return Tally(start.failed + sum(shown), start.runs + len(shown))
+        # A run with uncommitted changes may have been of either build.
+        return [each for each in runs if each.fingerprint.sources] if changes and system.sources else runs
 
-    before = tally(baseline.fingerprint, baseline.rate if now.test == baseline.fingerprint.test else Tally())
-    after = tally(now, Tally())
+    failed, runs = msgspec.structs.astuple(baseline.rate if now.test == baseline.fingerprint.test else Tally())
+    old, new = runs_of(baseline.fingerprint), runs_of(now)
+    before = Tally(failed + _tally(baseline, old).failed, runs + len(old))  # leaving runs out would raise the rate
+    after = _tally(baseline, [each for each in new if each.shows(baseline) or not each.obstacle(baseline)])
     if any(each.shows(baseline) for each in attempts) or (changes and after.failed):
         return Answer(Conclusion.FAILS, changes, before, after)
-    if changes:  # an incomplete fix may have made the failure rarer, so that more passes can be luck
-        before = _lowest(before, [tally(build, Tally()) for build in _other_failing_builds(baseline, earlier)])
-    obstacle = next(filter(None, (each.obstacle(baseline) for each in attempts)), "")
-    reason, runs_needed = _doubt(bool(changes), before, after, obstacle, RISK / baseline.best_of)
-    if after.runs and not changes and baseline.fingerprint.sources and not now.sources:
-        reason, runs_needed = "uncommitted changes are not recognized: commit yours", 0
-    if reason:
-        return Answer(Conclusion.NOTHING, changes, before, after, reason, runs_needed)
-    return Answer(Conclusion.GONE, changes, before, after, _look_alike(baseline, now, [*attempts, *earlier]))
+    result = Answer(Conclusion.NOTHING, changes, before, after)
+    if alike := _look_alike(baseline, new):
+        return replace(result, reason=alike)
+    if not after.runs:
+        return replace(result, reason=attempts[-1].obstacle(baseline))
+    if not changes:
+        return _without_change(result, is_uncommitted=bool(baseline.fingerprint.sources) and not now.sources)
+    others = [_tally(baseline, runs_of(build)) for build in _other_failing_builds(baseline, earlier)]
+    return _after_change(result, baseline, new, others)
+
+
+def runs_wanted(baseline: Baseline, attempts: Sequence[Attempt], result: Answer, min_runs: int = 1) -> int:
+    """Returns how many more runs of the new build may lead to an answer."""
+    uncounted = [each for each in attempts[-MAX_UNCOUNTED:] if each.obstacle(baseline)]
+    if result.conclusion is not Conclusion.NOTHING or len(uncounted) == MAX_UNCOUNTED:
+        return 0
+    if result.before.failed and not result.changes:  # it is expected to recur
+        min_runs = max(min_runs, MEASURED_RUNS)
+    return max(result.runs_needed, min_runs - len(attempts), int(not result.after.runs))
+
+
+def _tally(baseline: Baseline, runs: Sequence[Attempt]) -> Tally:
+    return Tally(sum(each.shows(baseline) for each in runs), len(runs))
 
 
 def _other_failing_builds(baseline: Baseline, attempts: Sequence[Attempt]) -> list[Fingerprint]:
@@ -207,25 +284,42 @@ def _lowest(rate: Tally, others: Sequence[Tally]) -> Tally:
     return min([rate, *(each for each in others if each.failed)], key=lambda each: each.failed / max(1, each.runs))
 
 
-def _look_alike(baseline: Baseline, build: Fingerprint, attempts: Sequence[Attempt]) -> str:
-    seen = (sighting for each in attempts if each.fingerprint == build for sighting in each.sightings)
-    alike = next(filter(baseline.sighting.may_pass_for, seen), None)
-    return f"the same bug may now show as: {alike.title}" if alike else ""
+def _look_alike(baseline: Baseline, runs: Sequence[Attempt]) -> str:
+    for seen in (sighting for each in runs for sighting in each.sightings):
+        if baseline.sighting.is_indistinguishable_from(replace(seen, failure=replace(seen.failure, pattern=""))):
+            return f"the same bug may now show as: {seen.title}"
+    return ""
 
 
-def _doubt(has_changed: bool, before: Tally, after: Tally, obstacle: str, risk: float) -> tuple[str, int]:
-    """Returns why a failure that did not recur cannot be called gone, and how many more runs would help."""
-    if not after.runs:
-        return obstacle, 0
-    if not has_changed:
-        reason = f"no change of the build or the settings was detected. It has occurred in {before} so far"
-        return reason, max(0, MEASURED_RUNS - before.runs)
-    if not before.runs:
-        return f"this test's rate on the failing build is unknown: go back to that, and use --runs {MEASURED_RUNS}", 0
-    if not before.failed:
-        return f"on the failing build too it occurred in {before}: shrink the run to get a more reliable test", 0
-    missing = clean_runs_needed(before.failed, before.runs, risk) - after.runs
-    if missing <= 0:
-        return "", 0
-    luck = f"{plural(after.runs, 'run')} without it may be luck: it occurred in {before} before the change"
-    return f"{luck}. Not every run counts, since {obstacle}" if obstacle else luck, missing
+def _without_change(result: Answer, *, is_uncommitted: bool) -> Answer:
+    if is_uncommitted:
+        return replace(result, reason="uncommitted changes are not recognized: commit yours")
+    reason = f"no change of the build or the settings was detected. It has occurred in {result.before} so far"
+    is_weak = _needs_measuring(result.before)
+    return replace(result, reason=reason, runs_needed=max(int(is_weak), MEASURED_RUNS - result.before.runs))
+
+
+def _needs_measuring(rate: Tally) -> bool:
+    return rate.failed < ENOUGH_FAILURES and rate.runs < (MAX_CONTROL_RUNS if rate.failed else MEASURED_RUNS)
+
+
+def _after_change(result: Answer, baseline: Baseline, runs: Sequence[Attempt], others: Sequence[Tally]) -> Answer:
+    """Judges `runs` without the failure. `others` are its rates after incomplete fixes, which may have made it rare."""
+    before, passes = result.before, result.after.runs
+    result = replace(result, needs_control=_needs_measuring(before))
+    if before.failed < ENOUGH_FAILURES and not before.failed == before.runs > 1:
+        rate = f"too uncertain ({before})" if before.runs else "unknown"
+        advice = "shrink the run to get a more reliable test"
+        if result.needs_control:
+            advice = f"go back to that, and use --runs {MEASURED_RUNS}"
+        return replace(result, reason=f"this test's rate on the failing build is {rate}: {advice}")
+    before = result.before = _lowest(before, others)
+    needed = before.passes_needed(baseline.best_of)
+    # The bug itself may be what keeps a run from being checked, so passes must outweigh each such run.
+    needed += max(2, needed // 2) * sum(bool(each.omission(baseline)) for each in runs)
+    if passes >= needed:
+        return replace(result, conclusion=Conclusion.GONE)
+    luck = f"{plural(passes, 'run')} without it may be luck: it occurred in {before} before the change"
+    obstacle = next(filter(None, (each.obstacle(baseline) for each in runs)), "")
+    reason = f"{luck}. Not every run counts, since {obstacle}" if obstacle else luck
+    return replace(result, reason=reason, runs_needed=needed - passes)

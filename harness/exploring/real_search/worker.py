@@ -49,7 +49,7 @@ from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
-from raftstorm.results.analysis.same_failure import Sighting, sightings_in
+from raftstorm.results.analysis.same_failure import Sighting, has_leader, sightings_in
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
@@ -209,6 +209,7 @@ def _execute(trial: RealTrial) -> TrialResult:
     shutil.rmtree(root / name, ignore_errors=True)  # it holds only the schedule, or an attempt that was killed
     folder = create(root, name)
     plan = replace(plan, cluster_name=f"{name}-{token_hex(2)}")  # another search may have the same seed
+    plan = replace(plan, keeps_sources=trial.is_for_shrinker)
 
     try:
         with abort_on_signal():
@@ -378,6 +379,7 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
             after=tuple(dict.fromkeys(map(triggers.circumstances_of, anomalies))),
             episode=_first_suspect_episode(anomalies, trial.script),
             suspects=tuple(_suspects(anomalies, trial.script)),
+            has_leader=has_leader(anomalies),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)

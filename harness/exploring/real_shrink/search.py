@@ -8,7 +8,8 @@ A *candidate* is a part of the recorded run, and a *trial* is one run of a candi
 3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can.
 4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
 5. Measure its failure rate in fresh trials, because the earlier steps favour candidates that were lucky. If the rate
-   is low, vary the timing and the load, and only then measure ever longer candidates.
+   is low, vary the timing and the load, and measure ever longer candidates. Below a half, first repeat the
+   faults, and restore those that were removed last.
 6. Remove settings from a reliable candidate, and measure again.
 """
 
@@ -56,7 +57,9 @@ RELIABLE_SHARE: Final = 0.75
 """A candidate is reliable if it fails in this share of its measured runs."""
 WANTED_RATE: Final = 0.9
 MAX_MEASUREMENTS: Final = 11
-"""The most candidates that are measured."""
+"""The most candidates that are measured after the smallest."""
+MAX_RESTORED_PARTS: Final = 4
+"""A candidate with more faults or episodes is a last resort."""
 
 WATCHED_S: Final = 15.0
 """A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
@@ -84,6 +87,14 @@ class Shrunk(NamedTuple):
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:
     """Fewer episodes are simpler, and then a trial without other failures, which would blur the result."""
     return len(result.candidate.episodes), bool(result.trial.other_failures)
+
+
+def _extends(larger: FaultSelection, candidate: FaultSelection) -> bool:
+    """Returns True if `larger` has the faults of a candidate, and some that it lacks."""
+    if not candidate.episodes:
+        return larger.faults > candidate.faults
+    has_more = larger.dropped < candidate.dropped or (larger.substitute is None and candidate.substitute is not None)
+    return set(larger.episodes) >= set(candidate.episodes) and (has_more or larger.episodes != candidate.episodes)
 
 
 def _conclusive(trials: Iterable[FinishedTrial]) -> list[FinishedTrial]:
@@ -310,15 +321,21 @@ class RealShrinker:
     def _is_reliable(self, candidate: FaultSelection) -> bool:
         return self._rate(candidate).failed >= RELIABLE_SHARE * self.measured_runs
 
+    def _fails_often(self, candidate: FaultSelection) -> bool:
+        rate = self._rate(candidate)
+        return 2 * rate.failed >= max(rate.runs, 1)
+
     def _best_candidate(self) -> FaultSelection:
         """Returns the smallest reliable candidate, or else the one that failed most often in its measurement."""
         finalists = [self._smallest, *self._measurement_trials]
         for candidate in finalists:
             if self._is_reliable(candidate):
                 return candidate
-        # More faults than the recorded run had are only worth it if they make the test reliable.
+        # More faults than the recorded run had are only worth it if the test would otherwise seldom fail.
         limit = len(self.recording.faults)
         small = [each for each in finalists if len(self._schedule(each).script.faults) <= limit]
+        if any(map(self._fails_often, finalists)):
+            small = [*filter(self._fails_often, small)] or finalists
         best = max(
             [each for each in small if self._rate(each).failed] or finalists,
             key=lambda candidate: self._rate(candidate).failed,
@@ -333,18 +350,31 @@ class RealShrinker:
 
     def _measure_until_reliable(self) -> None:
         """Measures the smallest candidate, and then ever larger ones until one is reliable or the time is up."""
-        larger = self._proposer.more_reliable(self._accepted)
-        finalists = list(dict.fromkeys([self._smallest, *larger]))[:MAX_MEASUREMENTS]
+        smallest = self._smallest
+        larger = [each for each in self._proposer.more_reliable(self._accepted) if each != smallest]
+        self._measure(smallest, next(iter(larger), None))
+        if self._is_reliable(smallest):
+            return
+        restored = [each for each in (*self._accepted[::-1], *self._proposer.guesses()) if _extends(each, smallest)]
+        if not self._fails_often(smallest):
+            larger = self._remedies_first(larger, restored)
+        finalists = list(dict.fromkeys(larger))[:MAX_MEASUREMENTS]
         for candidate, fallback in zip_longest(finalists, finalists[1:]):
-            has_measured_one = bool(self._measurement_trials)  # the first gets whatever time is left
-            if has_measured_one and fallback and candidate.repeats < self._needed_repeats(candidate):
-                continue
-            if has_measured_one and not self._request_measurement(candidate):
-                break
-            self._measure(candidate, fallback)
-            if self._is_reliable(candidate):
-                return
+            is_too_short = fallback and candidate.repeats < self._needed_repeats(candidate)
+            is_needless = candidate in restored and any(map(self._fails_often, self._measurement_trials))
+            if not (is_too_short or is_needless) and self._request_measurement(candidate):
+                self._measure(candidate, fallback)
+                if self._is_reliable(candidate):
+                    return
         self._measure(self._best_candidate())  # its measurement may have been cut short
+
+    def _remedies_first(self, larger: list[FaultSelection], restored: list[FaultSelection]) -> list[FaultSelection]:
+        """A candidate that seldom fails gets back its length, is repeated, and gets back faults before it is varied."""
+        repeats = max(self._smallest.repeats + 1, self._needed_repeats(self._smallest))
+        longer = [each for each in larger[:1] if each in self._accepted]
+        repeated = [each for each in larger if each.repeats >= repeats]
+        few_more = [each for each in restored if len(self._proposer.parts(each)) <= MAX_RESTORED_PARTS]
+        return [*longer, *repeated[:1], *few_more[:1], *larger, *restored[:1]]
 
     def _measure(self, candidate: FaultSelection, fallback: FaultSelection | None = None) -> None:
         """Completes a measurement, unless the candidate proves unreliable while there is time for the fallback."""

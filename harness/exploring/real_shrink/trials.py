@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import shutil
 from collections.abc import Iterator, Sequence
-from math import ceil, log
 from pathlib import Path
 from typing import Final, NamedTuple
 
 import msgspec
 
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.harness.execution.replay.confirmation import Baseline, Tally
+from raftstorm.harness.execution.replay.confirmation import MAX_RUNS, Tally, baseline_of
 from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
 from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.trial import Outcome
@@ -19,15 +18,13 @@ from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, Experiment
 from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.config.plugin_selection import NONE
-from raftstorm.harness.run.fingerprint import fingerprint_of
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml, write_with_repeats
 from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
-from raftstorm.results.nightly.fix_detection import RISK
 from raftstorm.results.storage.replay_command import replay_command
-from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
+from raftstorm.results.storage.store import BUG_REPORT, SOURCES, RunFolder, write_atomically
 
 NOT_IN_REPRODUCER: Final = (*BOOKKEEPING_OPTIONS, "schedule", "nemesis", "expected", "swarm")
 ALWAYS_IN_REPRODUCER: Final = ("workload", "nodes")
@@ -66,11 +63,6 @@ class Rate(NamedTuple):
     failed: int = 0
     runs: int = 0
     inconclusive: int = 0
-
-    @property
-    def runs_needed(self) -> int:
-        """After this many runs, the failure has seldom been missed. It is 1 without a failure to estimate that from."""
-        return ceil(log(RISK) / log(1 - self.failed / self.runs)) if 0 < self.failed < self.runs else 1
 
     def __str__(self) -> str:
         if not self.runs:
@@ -111,11 +103,13 @@ def copy_as_run(trial: FinishedTrial, path: Path, kept_for: Sighting | None = No
     """Stores a copy of a trial as a run, in which `shrink` and `replay` look for the failure that it is `kept_for`.
 
     Raises OSError, BadInput or StoreError."""
-    shutil.copytree(trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER, BUG_REPORT), dirs_exist_ok=True)
+    shutil.copytree(
+        trial.path, path, ignore=shutil.ignore_patterns(REPRODUCER, BUG_REPORT, SOURCES), dirs_exist_ok=True
+    )
     folder = RunFolder(path)
     run = {key: value for key, value in folder.run().items() if key != REPRODUCES}
     if kept_for:
-        run[REPRODUCES] = msgspec.to_builtins(Baseline(kept_for, fingerprint_of(run), trial.outcome.faults))
+        run[REPRODUCES] = msgspec.to_builtins(baseline_of(kept_for, run, folder.verdict() or {}))
     folder.save_run(run | {"command": replay_command(path), "name": folder.name})
     check_run(folder)  # the verdict and the report contain the run's path
 
@@ -127,14 +121,15 @@ def keep_as_test(
     run, schedule = folder.run(), trial.schedule
     sighting = target.narrowed_to(trial.reproductions[0].sighting)
     tally = Tally(rate.failed, rate.runs)
-    baseline = msgspec.to_builtins(Baseline(sighting, fingerprint_of(run), trial.outcome.faults, tally, best_of))
+    unmeasured = baseline_of(sighting, run, folder.verdict() or {})
+    baseline = msgspec.to_builtins(msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of))
     head = [f"Reproduces: {sighting.title}. Trigger: {schedule.recipe}. It {rate}."]
     if caveat:
         head.append(f"It may not be minimal: {caveat}.")
     head.append("To keep it as a regression test, copy this file, and pass it to `raftstorm run`.")
     options = list(_option_lines(parse_options(run)))
-    if rate.runs_needed > 1:
-        options.append(f"runs = {rate.runs_needed}  # a single run may pass by chance\n")
+    if rate.failed:
+        options.append(f"runs = {min(MAX_RUNS, tally.passes_needed(best_of))}  # a single run may pass by chance\n")
     if schedule.script == Script():
         options.append(f"nemesis = {toml(NONE)}\n")
     # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].

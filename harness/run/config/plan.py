@@ -71,6 +71,8 @@ class Plan:
     """Combinations of simultaneous faults to schedule, in addition to the standard ones."""
     cluster_name: str | None = None
     """Replaces the run's name as the name of its cluster, which must be unique on the machine."""
+    keeps_sources: bool = False
+    """Whether to store the code and the settings that a bug report quotes. They may contain passwords."""
 
     @property
     def node_names(self) -> list[str]:

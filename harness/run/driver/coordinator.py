@@ -367,8 +367,12 @@ class Coordinator:
         if self._has_bursts():
             bursts = play_schedule(self._world, burst_schedule(self._experiment.rate), self._put_scheduled)
             schedules.append(self._world.spawn(bursts, name="bursts"))
+        watchers = [] if self._real is None else [self._world.spawn(self._end_at_outage(self._real), name="outage")]
+        schedules += watchers
         try:
             await self.interpreter.run(None if self._real and self._is_stopped() else self._operations())
+            for task in watchers:
+                task.cancel()
             if self._real is not None and self._player is not None and self._player.is_holding:
                 await self._real.recovery.without_load(partial(self._player.finish, self._is_stopped))
             if self._real is not None and self._may_add_faults() and await self._real.try_missing_faults(self._nemesis):
@@ -381,6 +385,13 @@ class Coordinator:
             await nemesis_task
             if self.steering is not None:
                 self.steering.over()
+
+    async def _end_at_outage(self, real: RealSteps) -> None:
+        """An outage beyond the limit decides the run. A schedule with conditions looks for that by itself."""
+        while not (self._experiment.steered or self._player or self._is_main_over):
+            if real.recovery.is_outage_due and not await real.recovery.between_faults():
+                self.end_main_phase()
+            await self._world.sleep(1)
 
     def _operations(self) -> Generator:
         return self._workload_mix.main(self._world.now())
@@ -501,8 +512,14 @@ class Coordinator:
             await wait_leader(self._world, self._monitor, LEADER_AFTER_HEAL_S)
             return
         recovery = self._real.recovery
+        began_ns, limit_s = self._world.now(), self.recovery_terms.limit_s
         try:
-            await wait_leader(self._world, self._monitor, self.recovery_terms.limit_s, recovery.outage_since_ns)
+            await wait_leader(
+                self._world, self._monitor, limit_s, recovery.outage_since_ns, lambda: recovery.is_outage_due
+            )
+            if not self._monitor.is_ready():  # the outage began before the healing, and its limit counts from then
+                await recovery.without_load(recovery.between_faults)
+                await wait_leader(self._world, self._monitor, limit_s, recovery.outage_since_ns or began_ns)
         except StartFailed:
             await self.interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
             await recovery.ask_every_node()

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from raftstorm.harness.errors import StartFailed
 from raftstorm.harness.plugins.system import Status
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.world import World
 
 
-async def wait_leader(world: World, monitor: Monitor, seconds: float, since_ns: int | None = None) -> None:
+async def wait_leader(
+    world: World, monitor: Monitor, seconds: float, since_ns: int | None = None, or_until: Callable[[], bool] = bool
+) -> None:
     """Waits for a leader, counting from now or `since_ns`. On timeout, raises StartFailed with each node's status."""
     began = world.now()
     deadline = (since_ns or began) + int(seconds * 1e9)
@@ -16,6 +20,8 @@ async def wait_leader(world: World, monitor: Monitor, seconds: float, since_ns: 
         monitor.raise_error()
         if world.now() > deadline:
             raise StartFailed(_describe_not_ready(monitor, seconds), "ready")
+        if or_until():
+            return
         await monitor.wait_for_polls(began)
 
 

@@ -94,6 +94,10 @@ def _is_overdue(service: Service, silent: Mapping[Service, Silence], limit_s: fl
     return own.length_s >= limit_s
 
 
+def _is_general(service: Service) -> bool:
+    return service.node is None and service.key is None
+
+
 def _sample(services: Sequence[Service], size: int = SAMPLED_KEYS) -> Sequence[Service]:
     return services[:: max(1, ceil(len(services) / size))]
 
@@ -243,8 +247,18 @@ class RecoveryWait:
 
     @property
     def outage_since_ns(self) -> int | None:
-        """When the cluster stopped serving, if that has already lasted for the limit."""
-        return self.unrecovered[CLUSTER].since_ns if CLUSTER in self.unrecovered else None
+        """When the cluster stopped serving some operation, if that has already lasted for the limit."""
+        return min((silence.since_ns for each, silence in self.unrecovered.items() if _is_general(each)), default=None)
+
+    @property
+    def is_outage_due(self) -> bool:
+        """True if probes may now show that, because the limit has passed without a fault and without a response."""
+        if self.silences.quiet.since_ns is None or self._terms.assisted or not self._terms.probed:
+            return False
+        due_ns, silent = self._world.now() - self._terms.limit_s * NS, self.silences.current(())
+        return any(
+            _is_general(each) and silent[each].since_ns < due_ns and not self.silences.excuse(each) for each in silent
+        )
 
     async def without_load(self, work: Callable[[], Awaitable[T]]) -> T:
         """Lets the clients execute probes during `work`, and nothing else."""

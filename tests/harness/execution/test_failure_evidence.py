@@ -7,6 +7,7 @@ import json
 import os
 import shutil
 import subprocess
+import tarfile
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -14,10 +15,12 @@ import pytest
 
 from raftstorm.harness.execution import node_data, stacks
 from raftstorm.results.analysis.failure_signature import failure_groups
-from raftstorm.results.nightly.artifacts import run_files
-from raftstorm.results.nightly.bug_report import report_blocks
+from raftstorm.results.nightly.artifacts import link_or_copy, run_files
+from raftstorm.results.nightly.bug_report import report_blocks, write_bug_report
 from raftstorm.results.storage.store import RunFolder
-from tests.end_to_end.processes import run
+from raftstorm.results.views.report.page import render
+from raftstorm.results.views.summary import summary
+from tests.end_to_end.processes import finish, run, start
 from tests.harness.backends.compose.conftest import compose_installed  # noqa: F401
 from tests.harness.systems.custom import dictionary
 
@@ -26,6 +29,7 @@ import os
 os.chdir(os.environ["DATA"])
 open("state", "w").write("torn")
 open("login", "w").write(os.environ["LOGIN"])
+os.mkdir("empty")
 os.symlink("/etc/hostname", "link")
 """ + dictionary.SERVER.replace('"127.0.0.1"', 'os.environ["LISTEN"]')
 CLIENT = """
@@ -44,7 +48,15 @@ class Local(ClientSystem):
         return await start_server(node, command, environment=variables)
 SYSTEM = Local(Mine)
 """
+TRIAL = """
+import json, pathlib, sys
+from raftstorm.harness.exploring.real_search.worker import Experiment, RealTrial, Script, _execute
+options = json.loads(sys.argv[1])
+experiment = Experiment(seed=1, results=".", name="trial", system=options["system"], compose=options.get("compose"))
+_execute(RealTrial(experiment, options, 1, {}, Script(), path=pathlib.Path("trial")))
+"""
 SHORT = ["run", "--name=it", "--nemesis=none", "--time-limit=1", "--no-final-restart", "--concurrency=4"]
+SOURCE = "self.server.write(key, value)"
 LOCAL = ["--system=system.py", "--cluster=local", "--nodes=1"]
 
 
@@ -56,17 +68,45 @@ def folder(tmp_path):
     return RunFolder(tmp_path / "results/runs/it")
 
 
-def check_failed_run(folder, prefix, phrases):
+def files_with(directory, text):
+    return [file.name for file in directory.rglob("*") if file.is_file() and text.encode() in file.read_bytes()]
+
+
+def check_quoted_sources(directory, phrases, **options):
+    """Runs one trial as the shrinker does. Only its local bug report may quote the test's files."""
+    options |= {"nemesis": "none", "time-limit": 1, "final-restart": False, "param": ["password=hunter2"]}
+    assert finish(start(directory, json.dumps(options), program=TRIAL))[0] == 0
+    folder = RunFolder(directory / "trial")
+    write_bug_report(folder, failure_groups({}, folder.verdict())[0].primary)
+    render(folder.path)
+    assert [phrase for phrase in phrases if phrase not in folder.text_of("bug-report.md")] == []
+    assert (files_with(folder.path, SOURCE), files_with(folder.path, "hunter2")) == (["bug-report.md"], [])
+    link_or_copy(folder.path / "bug-report.md", directory / "artifact/bug-report.md")
+    assert [files_with(directory / "artifact", text) for text in (SOURCE, "## Steps")] == [[], ["bug-report.md"]]
+
+
+@pytest.mark.processes
+def test_only_the_local_bug_report_quotes_the_client_and_the_servers(tmp_path, folder):
+    check_quoted_sources(tmp_path, ["LOGIN=[masked password]"], system="system.py", cluster="local", nodes=1)
+
+
+def check_failed_run(folder, prefix, phrases, omitted):
     assert folder.run()["data"] == {
-        "n1": {"files": {f"{prefix}state": 4}, "omitted": {f"{prefix}login": "has a masked value"}}
+        "n1": {
+            "files": {f"{prefix}state": 4},
+            "omitted": {f"{prefix}login": "has a masked value", f"{prefix}link": "a link or a special file", **omitted},
+        }
     }
     assert (folder.path / f"nodes/n1/data/{prefix}state").read_text() == "torn"
     assert f'href="nodes/n1/data/{prefix}state"' in folder.report_path.read_text()
     assert "state" not in [file.name for file in run_files(folder.path.parent, folder.name)]
     assert [file for file in folder.path.rglob("*") if file.is_file() and b"hunter2" in file.read_bytes()] == []
+    assert (folder.path / f"nodes/n1/data/{prefix}empty").is_dir()
+    assert "files is incomplete" in summary(folder.verdict(), folder.report_path)
+    assert files_with(folder.path, SOURCE) == []
     (folder.path / "reproducer.toml").write_text("seed = 1")
     report = "\n".join(report_blocks(folder, failure_groups({}, folder.verdict())[0].primary))
-    phrases += ['Check "all is well" failed', "`ask @someone`", "self.server.write(key, value)", "- `helper.py`"]
+    phrases += ['Check "all is well" failed', "`ask @someone`", "- `helper.py`"]
     assert "finds nothing. Nobody needs asking." in report
     assert [phrase for phrase in phrases if phrase not in report] == []
 
@@ -74,10 +114,10 @@ def check_failed_run(folder, prefix, phrases):
 @pytest.mark.processes
 def test_only_a_failed_run_keeps_its_files_and_a_replay_asks_for_the_password(tmp_path, folder):
     assert run(tmp_path, *SHORT, *LOCAL, "--param=password=hunter2")[0] == 1
-    check_failed_run(folder, "", ["- `server.txt`", "LOGIN=[masked password]"])
+    check_failed_run(folder, "", ["- `server.txt`"], {})
     code, _, error = run(tmp_path, "replay", "it", "--system=system.py")
     assert (code, "add --param password=VALUE" in error) == (3, True), error
-    assert run(tmp_path, "replay", "it", "--system=system.py", "--param=password=none")[0] in (0, 2)
+    assert run(tmp_path, "replay", "it", "--system=system.py", "--param=password=none", "--runs=1")[0] in (0, 2)
     assert [*(folder.path.parent / "latest").glob("nodes/*/data")] == []
 
 
@@ -99,7 +139,10 @@ def test_a_service_keeps_only_the_files_that_the_run_wrote(tmp_path, folder, nod
         tmp_path, *SHORT, "--compose=compose.yml", "--system=system.py:Mine", "--param=password=hunter2"
     )
     assert code == 1, output
-    check_failed_run(folder, "store/", ["python3 /server.txt 8080", "server.serve_forever()", "- `seed/`"])
+    check_failed_run(folder, "store/", ["- `seed/`"], {"store/old": "was there before the run"})
+    check_quoted_sources(
+        tmp_path, ["python3 /server.txt 8080", "server.serve_forever()"], compose="compose.yml", system="system.py:Mine"
+    )
 
 
 def test_the_limit_names_what_it_leaves_out_and_ignores_preallocated_space(tmp_path, monkeypatch):
@@ -110,6 +153,22 @@ def test_the_limit_names_what_it_leaves_out_and_ignores_preallocated_space(tmp_p
             copy.add(name, content)
     assert (copy.sizes, [*copy.omitted]) == ({"wal": 10, "db": 7}, ["large"])
     assert (tmp_path / "data/wal").read_bytes() == b"ab" + bytes(8)
+
+
+def test_an_archive_keeps_its_hard_links_and_sparse_files(tmp_path, monkeypatch):
+    monkeypatch.setattr(node_data, "MAX_BYTES", 10)
+    content = b"ab".ljust(2 * node_data.CHUNK_BYTES, b"\0") + b"c\0"
+    (tmp_path / "wal").write_bytes(content)
+    (tmp_path / "link").hardlink_to(tmp_path / "wal")
+    with tarfile.open(tmp_path / "tar", "w") as archive:
+        for name in ("wal", "link"):
+            archive.add(tmp_path / name, name)
+    copy = node_data.DataCopy(tmp_path / "data")
+    with tarfile.open(tmp_path / "tar", "r|") as archive:
+        for entry in archive:
+            copy.add(entry.name, (entry, archive))
+    assert (tmp_path / "data/link").samefile(tmp_path / "data/wal")
+    assert (tmp_path / "data/wal").read_bytes() == content
 
 
 @pytest.mark.slow

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import json
 import sys
+import time
 from pathlib import Path
 
 import pytest
 
 from tests.command import RUN_NAME
-from tests.end_to_end.processes import run, run_extended
+from tests.end_to_end.processes import MAIN, finish, run, run_extended, start
 from tests.harness.systems.custom import dictionary
 
 pytestmark = [
@@ -101,6 +102,50 @@ if starts in (1, 2):
     _, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path))
     assert err.count("It logged: the lock is still held (a restart failed") == 1
     assert not checker(verdict, "server-exits")["anomalies"]
+
+
+@pytest.mark.slow
+def test_a_server_is_not_restarted_into_the_same_stack_trace_again_and_again(tmp_path):
+    panic = "if os.path.exists('once'): time.sleep(3); raise OSError('bad log')\nopen('once', 'w').close()"
+    before_listening = f"import os, time\n{panic}"
+    write_system(
+        tmp_path, client=f"DictionaryClient.ignored_log_patterns = ['.']; SERVER = {before_listening!r} + SERVER"
+    )
+    code, verdict, err = outcome(tmp_path, *RUN, *kill_schedule(tmp_path))
+    assert (code, "n1 keeps crashing" in err, checker(verdict, "server-exits")["operations"]) == (1, True, 4)
+    assert verdict["failures"][0]["title"].startswith("cannot restart")
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(("role", "time_limit_s"), [("leader", 1000), ("follower", 1000), ("follower", 28)])
+def test_an_outage_ends_the_run_at_its_limit_and_records_whether_a_node_led(tmp_path, role, time_limit_s):
+    server = f"""
+is_restarted = os.path.exists("once")
+open("once", "w").close()
+server.register_function(lambda: "{role}" if is_restarted else "leader", "status")
+if is_restarted:
+    del server.funcs["write"]
+"""
+    client = "DictionaryClient.status = lambda self: self.server.status(); DictionaryClient.startup_timeout_s = 30"
+    write_system(tmp_path, server=server, client=client)
+    _, verdict, _ = outcome(tmp_path, *RUN, *kill_schedule(tmp_path), f"--time-limit={time_limit_s}")
+    [outage] = checker(verdict, "recovery")["anomalies"]
+    assert outage["details"]["has_leader"] is (role == "leader")
+    healing = next(phase for phase in verdict["phases"] if phase["name"] == "healing")
+    assert healing["end"] - outage["details"]["time"] < 45e9
+
+
+@pytest.mark.slow
+def test_a_replay_uses_several_jobs_and_stops_at_its_answer(tmp_path):
+    write_system(tmp_path, server=ON_WRITE.format("os._exit(1)").replace("once", str(tmp_path / "once")))
+    assert outcome(tmp_path, *RUN, *QUIET)[0] == 1
+    two_jobs = "from raftstorm.harness.execution.batch import sequential_runs as it\n"
+    two_jobs += "it.MIN_PARALLEL_S, it.affordable_jobs = 0, lambda *_: 2\n"
+    _, out, err = finish(start(tmp_path, "replay", RUN_NAME, "--time-limit=6", "--json", program=two_jobs + MAIN))
+    assert "It has occurred in 0 of 5 runs so far" in err
+    runs = [json.loads((tmp_path / each["run"] / "run.json").read_text()) for each in json.loads(out)["runs"]]
+    second_began = time.strftime("%Y%m%dT%H%M%S", time.gmtime(runs[1]["wall_base_ns"] / 1e9))
+    assert runs[2]["name"].partition("-")[0] <= second_began
 
 
 def test_a_panic_ends_the_run_although_a_fault_excuses_the_exit(tmp_path):

@@ -103,12 +103,12 @@ def test_random_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixtur
 
 
 TALKATIVE = """
-from raftstorm.harness.execution.batch import progress
+from raftstorm.harness.run import progress
 from raftstorm.harness.cli import main
 progress.LINE_EVERY_S = 0.2
 main()
 """
-"""Runs the command without the five-second delay before progress is shown."""
+"""Runs the command without the delay before progress is shown."""
 
 
 @pytest.mark.processes

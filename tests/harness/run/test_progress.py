@@ -46,7 +46,7 @@ def progress(clock: Clock) -> Progress:
 def test_plain_lines_are_printed_per_phase_and_periodically(progress: Progress, clock: Clock) -> None:
     output = StringIO()
     display = PlainDisplay(progress, Console(file=output))
-    for tenth in range(101):
+    for tenth in range(1201):
         clock.now = tenth / 10
         progress.observe(event())
         display.refresh()
@@ -54,7 +54,7 @@ def test_plain_lines_are_printed_per_phase_and_periodically(progress: Progress, 
     assert len(lines) == 3
     assert (
         lines[1]
-        == "main 5 s, 25 s to go | 10 ops/s | ok 51 failed 0 indeterminate 0 | leader n2 in term 3 | faults: none"
+        == "main 60 s, 0 s to go | 10 ops/s | ok 601 failed 0 indeterminate 0 | leader n2 in term 3 | faults: none"
     )
 
 

@@ -111,6 +111,8 @@ def test_settings_are_masked_by_their_names(text, masked):
     "text",
     [
         'connect(f"host={host} user=a password=*", timeout=3)',
+        'connect(password=os.environ.get("DB_PASSWORD", "*"))',
+        'options["password"] = f"*"',
         'password: str = "*"',
         'login(password=b"*")',
         'get(url, auth=("admin", "*"))',
@@ -124,6 +126,15 @@ def test_settings_are_masked_by_their_names(text, masked):
 )
 def test_the_usual_forms_of_a_password_are_masked(text):
     assert re.sub(r"\[masked \w+]", "*", masking.mask_settings(text.replace("*", "abc"), is_code=True)) == text
+
+
+@pytest.mark.parametrize(
+    "value", ["a b c", ">-\n  a\n\n  b", "\n  a", "&admin a", '"a\\"b"', "${IT:-a}", "'$Abc'", "a \\\nb"]
+)
+@pytest.mark.parametrize("name", ["password: ", "password\t= ", "# requirepass ", "accessKey => "])
+def test_the_whole_value_of_a_setting_in_a_file_is_masked(name, value):
+    masked = masking.mask_settings(f"port 1\n{name}{value}\nsync yes", {})
+    assert re.sub(r"\[masked \w+]", "*", masked) == f"port 1\n{name}*\nsync yes"
 
 
 def test_a_password_of_the_servers_is_masked_in_the_clients_code():

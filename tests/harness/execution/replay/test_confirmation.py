@@ -1,5 +1,6 @@
 """The three answers after a change, and what counts as a change."""
 
+from functools import cache
 from types import SimpleNamespace
 
 import pytest
@@ -12,14 +13,16 @@ from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, T
 from raftstorm.harness.run.fingerprint import Fingerprint
 from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, sign_images, trusted_images
 from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.failure_signature import Failure
 from tests.results.test_same_failure import sighting
 
 LOST = sighting("lost/power")
+OUTAGE = replace(LOST, failure=Failure("", "", "recovery", "no-recovery"))
 OLD = Fingerprint(test="t", built="a", sources="a")
 FIXED = replace(OLD, built="b", sources="b")
 PARTLY_FIXED = replace(OLD, built="c", sources="c")
 UNCOMMITTED = Fingerprint(test="t")
-PASS = Attempt(FIXED, [], {"power": 1})
+PASS = Attempt(FIXED, [], {"power": 1}, promises={"set": True, "durability": True, "no-crashes": True})
 EXPECTED = replace(LOST, failure=replace(LOST.failure, pattern="lost"))
 FAIL = replace(PASS, sightings=[LOST])
 RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
@@ -30,12 +33,13 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
     [
         ((5, 5), [PASS] * 3, [], "Gone: it It occurred in 5 of 5 runs before a change of the build, and in 0 of 3", 0),
         ((5, 5), [PASS], [PASS] * 2, "Gone", 0),
-        ((5, 5), [replace(PASS, sightings=[sighting("stale/power")])] * 3, [], "Gone", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("stale/power")])] * 3, [], "may now show as: stale", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("stale/cut")])] * 3, [], "Gone", 0),
         ((5, 5), [PASS], [replace(PASS, sightings=[sighting("stale/power")])] * 2, "may now show as: stale", 0),
         ((0, 0), [PASS] * 3, [replace(FAIL, fingerprint=OLD)] * 5, "Gone", 0),
         ((5, 5), [PASS, FAIL], [], "Still fails: it It has occurred in 1 of 2 runs", 0),
         ((5, 5), [PASS] * 9, [FAIL], "Still fails", 0),
-        ((5, 5), [PASS] * 3, [*RARER, replace(FAIL, fingerprint=replace(OLD, built="d", sources="d"))], "1 of 2", 8),
+        ((5, 5), [PASS] * 3, [*RARER, replace(FAIL, fingerprint=replace(OLD, built="d", sources="d"))], "1 of 2", 16),
         ((5, 5), [PASS] * 3, [replace(FAIL, fingerprint=PARTLY_FIXED)], "Gone", 0),
         ((5, 5), [replace(FAIL, fingerprint=OLD)], [], "Reproduced", 0),
         ((5, 5), [PASS], [], "1 run without it may be luck", 1),
@@ -45,9 +49,17 @@ RARER = [replace(each, fingerprint=PARTLY_FIXED) for each in (PASS, FAIL)]
         ((5, 5), [replace(PASS, fingerprint=replace(FIXED, test="shorter"))] * 9, [], "is unknown", 0),
         ((5, 5), [replace(PASS, faults={})] * 9, [], "only 0 of 1 power fault took effect", 0),
         ((5, 5), [replace(PASS, unknown="no reads")] * 9, [], "inconclusive (no reads)", 0),
-        ((5, 5), [replace(PASS, sightings=[EXPECTED])] * 9, [], "--expected covers", 0),
+        ((5, 5), [replace(PASS, sightings=[EXPECTED]), *[PASS] * 9], [], "power failure (expected)", 0),
+        ((5, 5), [replace(PASS, unknown="no reads"), PASS, PASS], [], "Not every run counts", 2),
+        ((5, 5), [replace(PASS, skipped_restart=True)] * 9, [], "the final restart was skipped", 0),
+        ((5, 5), [replace(PASS, promises={"set": False})] * 9, [], '"set" was not checked', 0),
+        ((5, 5), [PASS], [replace(PASS, promises=None)] * 9, "an earlier release", 1),
+        ((1, 3), [PASS] * 99, [], "too uncertain (1 of 3 runs): go back", 0),
+        ((1, 3), [PASS] * 99, [replace(PASS, fingerprint=OLD)] * 14, "too uncertain (1 of 17 runs): shrink", 0),
+        ((1, 3), [PASS] * 9, [replace(FAIL, fingerprint=OLD)] * 2, "Gone", 0),
+        ((2, 2), [PASS] * 9, [], "Gone", 0),
         ((0, 5), [PASS] * 99, [], "shrink the run", 0),
-        ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "is indistinguishable from it", 0),
+        ((5, 5), [replace(PASS, sightings=[sighting("lost/none")])] * 9, [], "as: lost, without any fault", 0),
         ((5, 5), [replace(PASS, fingerprint=UNCOMMITTED)] * 9, [], "commit yours", 0),
         ((5, 5), [PASS] * 3, [replace(each, fingerprint=UNCOMMITTED) for each in (PASS, FAIL)], "in 5 of 5 runs", 0),
     ],
@@ -58,15 +70,64 @@ def test_the_answer(rate, attempts, earlier, text, needed):
     assert result.runs_needed == needed
 
 
+@pytest.mark.parametrize(
+    ("recorded", "run", "is_gone"),
+    [
+        ({"promises": ("durability",)}, {}, True),
+        ({"promises": ("durability",)}, {"promises": {"set": True}}, False),
+        ({"promises": ("durability",)}, {"promises": {"set": True, "durability": False}}, False),
+        ({"promises": ("set",), "needs_restart": False}, {"skipped_restart": True}, True),
+        ({"promises": ("no-crashes",)}, {"withdrawn": ("no-crashes@n1",)}, False),
+        ({"promises": ("no-crashes",), "withdrawn": ("no-crashes@n1",)}, {"withdrawn": ("no-crashes@n1",)}, True),
+        ({"sighting": OUTAGE}, {"promises": {"recovery": True, "failover": False}}, False),
+        ({"sighting": OUTAGE}, {"promises": {"recovery": True}}, True),
+    ],
+)
+def test_only_runs_that_checked_the_violated_promise_count(recorded, run, is_gone):
+    baseline = replace(Baseline(LOST, OLD, {}, Tally(5, 5)), **recorded)
+    assert (answer(baseline, [replace(PASS, **run)] * 9).conclusion == "gone") is is_gone
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("measured", [0, 1, 2, 3, 5])
+@pytest.mark.parametrize("has_control", [False, True])
+def test_a_remaining_bug_is_called_gone_less_than_one_time_in_twenty(measured, has_control):
+    """Sums over every outcome of the measurement and the control, for every true rate."""
+
+    @cache
+    def result(failed, runs):
+        return answer(Baseline(LOST, OLD, {}, Tally(failed, runs)), [PASS])
+
+    @cache
+    def risk(rate, failed=0, runs=0):
+        if runs < measured or (has_control and result(failed, runs).needs_control):
+            return rate * risk(rate, failed + 1, runs + 1) + (1 - rate) * risk(rate, failed, runs + 1)
+        assert result(failed, runs).conclusion != "gone"
+        more = result(failed, runs).runs_needed
+        return more and (1 - rate) ** (1 + more)
+
+    assert max(risk(percent / 100) for percent in range(1, 100)) < 0.05
+
+
 def exit_at(site):
+    return crash_at(f"exit code {site}")
+
+
+def crash_at(site):
     crash = sighting("crash/kill")
-    return replace(crash, failure=replace(crash.failure, site=f"exit code {site}"))
+    return replace(crash, failure=replace(crash.failure, site=site))
 
 
 @pytest.mark.parametrize(
     ("before", "after", "conclusion"),
     [
-        (exit_at("1 after logging elected"), exit_at("1 after logging connected"), "nothing-shown"),
+        (exit_at("1 after logging elected"), exit_at("1 after logging connected"), "still-fails"),
+        (crash_at("nil map at log.go"), crash_at("no table at log.go"), "nothing-shown"),
+        (crash_at("nil map at log.go"), crash_at("nil map at wal.go"), "nothing-shown"),
+        (crash_at("nil map at log.go"), crash_at("bad index at wal.go"), "gone"),
+        (exit_at("1 after logging elected"), crash_at("cannot reload"), "nothing-shown"),
+        (replace(OUTAGE, has_leader=False), replace(OUTAGE, has_leader=True), "nothing-shown"),
+        (OUTAGE, replace(OUTAGE, has_leader=True), "still-fails"),
         (exit_at("1 without an error message"), exit_at("1 after logging connected"), "still-fails"),
         (exit_at("1 after logging elected"), exit_at("1 without an error message"), "still-fails"),
         (exit_at("1 after logging elected"), exit_at("2 after logging connected"), "gone"),
@@ -75,7 +136,7 @@ def exit_at(site):
     ],
 )
 def test_a_failure_that_only_looks_different_is_not_gone(before, after, conclusion):
-    attempts = [replace(PASS, sightings=[after])] * 9
+    attempts = [replace(PASS, sightings=[after], promises=PASS.promises | {"recovery": True})] * 9
     assert answer(Baseline(before, OLD, {}, Tally(5, 5)), attempts).conclusion == conclusion
 
 

@@ -21,6 +21,7 @@ from raftstorm.harness.backends.search_cache import once_per_search
 from raftstorm.harness.cli import shrink
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import dispatch
+from raftstorm.harness.execution.batch import sequential_runs
 from raftstorm.harness.execution.batch.local_executors import InlineExecutor
 from raftstorm.harness.execution.replay.recorded_timing import roles_in
 from raftstorm.harness.exploring.real_search.worker import RealTrial, execute_trial
@@ -116,6 +117,7 @@ def cluster(monkeypatch, capsys, _files):
     fake = FakeCluster()
     monkeypatch.setattr(dispatch, "execute", fake.execute)
     monkeypatch.setattr(shrink, "ProcessExecutor", lambda jobs: InlineExecutor())
+    monkeypatch.setattr(sequential_runs, "available_cpus", lambda: 1)
     monkeypatch.setattr(os, "setpgid", lambda *_: None)
     assert command(*RUN, "--nodes=3", "--time-limit=30", "--name=it") == 1
     fake.plans.clear()
@@ -151,6 +153,7 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
     assert again.script == trial.script
     assert again.experiment.stored_options() == trial.experiment.stored_options() | {
         "name": "again",
+        "runs": 2,
         "schedule": result["experiment"],
     }
     assert command("replay", "it-small", "--system=system.py", "--plugin=mine.py:MINE") == 1
@@ -158,19 +161,45 @@ def test_the_result_is_a_run_and_a_schedule_by_roles_with_its_command(cluster, c
     assert "with --workload set" in err
 
 
-@pytest.mark.heavy
-def test_a_replay_measures_the_recorded_settings_once_and_then_confirms_the_fix(cluster, capsys, monkeypatch):
-    def conclusively(*arguments, **options):  # the fake has too few operations to pass
+@pytest.fixture
+def conclusive(cluster, monkeypatch):
+    def execute(*arguments, **options):  # the fake has too few operations to pass
         verdict, _ = cluster.execute(*arguments, **options)
-        return verdict | {"checkers": []}, False
+        return verdict | {"checkers": [], "promises": [{"name": "set", "outcome": "held"}]}, False
 
-    monkeypatch.setattr(dispatch, "execute", conclusively)
-    command("replay", "latest", "--param=bug=false")
+    return lambda: monkeypatch.setattr(dispatch, "execute", execute)
+
+
+@pytest.mark.heavy
+def test_a_fixed_number_of_runs_says_how_many_are_missing(cluster, conclusive, capsys):
+    conclusive()
+    command("replay", "latest", "--param=bug=false", "--runs=1")
     out = capsys.readouterr().out
     assert "1 run without it may be luck: it occurred in 3 of 3 runs before" in out
     command(*shlex.split(out.partition("To find out: raftstorm ")[2]))
-    assert "3 of 3 runs before a change of a setting, and in 0 of 2 runs since" in capsys.readouterr().out
-    assert [plan.experiment.param[0] for plan in cluster.plans] == ["bug=false", *["bug=true"] * 3, "bug=false"]
+    assert "Gone: lost" in capsys.readouterr().out
+    assert ["bug=true" in plan.experiment.param for plan in cluster.plans] == [False, True, True, True, False, False]
+
+
+@pytest.mark.heavy
+def test_a_weak_reproducer_has_a_control_only_if_its_settings_can_be_restored(cluster, reproducer, conclusive, capsys):
+    conclusive()
+    weak = Path(reproducer).read_text().replace('"failed" = 5, "runs" = 5', '"failed" = 1, "runs" = 1')
+    Path("edited.toml").write_text(weak.replace("bug=true", "bug=false"))
+    command("run", "edited.toml")
+    assert re.search("(?s)cannot run as a control: a setting.*Nothing was shown", capsys.readouterr().out)
+    Path(reproducer).write_text(weak)
+    command("run", reproducer, "--param=bug=false")
+    assert re.search("(?s)control 2: the recorded build failed.*Gone", capsys.readouterr().out)
+
+
+@pytest.mark.heavy
+def test_one_replay_confirms_a_fix_in_turn_with_the_recorded_settings(cluster, conclusive, capsys):
+    conclusive()
+    command("replay", "latest", "--param=bug=false")
+    assert "3 of 3 runs before a change of a setting, and in 0 of 3 runs since" in capsys.readouterr().out
+    assert [plan.experiment.param[0] for plan in cluster.plans] == ["bug=false", "bug=true"] * 3
+    assert len({plan.experiment.seed for plan in cluster.plans[::2]}) == 3
     assert command("runs", "--json") == 0
     assert ".replays" not in "".join(capsys.readouterr())
 
@@ -224,9 +253,11 @@ def test_an_unreliable_reproducer_runs_often_enough_to_fail(cluster, monkeypatch
     reproducer = request.getfixturevalue("reproducer")
     cluster.plans.clear()
     assert raftstorm.run(reproducer).verdict()["verdict"] == "invalid"
-    assert len(cluster.plans) == 2
+    assert len(cluster.plans) == 1
+    raftstorm.run(reproducer, param={"bug": False})
+    assert len(cluster.plans) == 1 + 4
     Path("night.toml").write_text(f'[[cell]]\nname = "lost"\nexperiment = "{reproducer}"\n')
-    assert read_config("night.toml").cells[0].runs == 2
+    assert read_config("night.toml").cells[0].runs == 4
 
 
 def test_an_error_in_the_schedule_of_an_experiment_names_its_line(capsys):

@@ -405,3 +405,13 @@ def test_a_stale_read_does_not_reproduce_a_deleted_value():
 def test_a_reproducer_keeps_the_options_for_which_a_system_has_its_own_defaults():
     kept = tomllib.loads("".join(_option_lines(Experiment())))
     assert kept == {"workload": [*Experiment().workload], "nodes": Experiment().nodes}
+
+
+def test_a_fault_that_was_removed_by_luck_is_restored():
+    def behavior(schedule):
+        return needs("bc")(schedule) or len(cluster.trials) == 0
+
+    cluster = Cluster(behavior, replace(RUN, related_ids=["c", "b"], needs_faults=True), budget_s=600)
+    shrunk = cluster.shrinker.shrink()
+    assert ([*cluster.trials[0][1].script.kinds], {*shrunk.schedule.script.kinds}) == (["c"], {"b", "c"})
+    assert shrunk.rate.failed == 5

@@ -5,9 +5,18 @@ from dataclasses import replace
 from random import Random
 from typing import NamedTuple
 
+import msgspec
 import pytest
 
-from raftstorm.harness.execution.replay.confirmation import Attempt, Baseline, Conclusion, Tally, answer
+from raftstorm.harness.execution.replay.confirmation import (
+    MAX_RUNS,
+    Attempt,
+    Baseline,
+    Conclusion,
+    Tally,
+    answer,
+    runs_wanted,
+)
 from raftstorm.harness.exploring.bugs import occurrences_in
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.trials import Target
@@ -36,15 +45,35 @@ def run(bugs, schedule, rng):
     return outcome(0, findings) if hits else VALID
 
 
-def confirm(bugs, schedule, baseline, build, rng):
-    """Follows the printed advice until there is none."""
-    attempts, needed = [], 1
-    while needed:
-        shown = [occurrences_in([run(bugs, schedule, rng)]) for _ in range(needed)]
-        new = [Attempt(build, [each.sighting for each in occurrences], {}) for occurrences in shown]
-        result = answer(baseline, new, attempts)
-        attempts, needed = attempts + new, result.runs_needed
-    return result.conclusion
+def reworded(attempt, target):
+    """A crash gets another message, and a loss shows as a stale read, or the other way round."""
+    failure = msgspec.structs.replace(target.failure, site="reworded") if target.failure.site else target.failure
+    if target.harm in ("lost", "stale"):
+        failure = finding("stale" if target.harm == "lost" else "lost").failure
+    seen = [
+        msgspec.structs.replace(each, failure=failure) if target.recurs_as(each) else each for each in attempt.sightings
+    ]
+    return msgspec.structs.replace(attempt, sightings=seen)
+
+
+def unchecked(attempt, target):
+    """The worst case: the check is skipped in just those runs in which it would have failed."""
+    seen = [each for each in attempt.sightings if not target.recurs_as(each)]
+    return msgspec.structs.replace(attempt, sightings=seen, promises={"it": seen == attempt.sightings})
+
+
+def confirm(baseline, attempt, control=None):
+    """Makes the runs of one command."""
+    attempts, controls = [], []
+    while True:
+        attempts.append(attempt())
+        if control and answer(baseline, attempts, controls).needs_control:
+            controls.append(control())
+        result = answer(baseline, attempts, controls)
+        if len(attempts) == MAX_RUNS or not (
+            runs_wanted(baseline, attempts, result) or (control and result.needs_control)
+        ):
+            return result.conclusion
 
 
 def conclusions(seed):
@@ -60,10 +89,23 @@ def conclusions(seed):
     cluster = Cluster(lambda each: run([mine, other], each, rng), recording, budget_s=900, target=Target(target))
     if shrunk := cluster.shrinker.shrink():
         assert mine.fault in shrunk.schedule.script.kinds
-        baseline = Baseline(target, OLD, {}, Tally(*shrunk.rate[:2]), shrunk.best_of)
-        changes = {"none": ([mine, other], OLD), "the other bug": ([mine], NEW), "this bug": ([other], NEW)}
-        for name, (bugs, build) in changes.items():
-            yield name, confirm(bugs, shrunk.schedule, baseline, build, rng)
+        baseline = Baseline(target, OLD, {}, Tally(*shrunk.rate[:2]), shrunk.best_of, promises=("it",))
+
+        def attempt(build, *bugs):
+            seen = [each.sighting for each in occurrences_in([run(bugs, shrunk.schedule, rng)])]
+            return Attempt(build, seen, {}, promises={"it": True})
+
+        yield "none", confirm(baseline, lambda: attempt(OLD, mine, other))
+        yield "the other bug", confirm(baseline, lambda: attempt(NEW, mine))
+        harms = {HARMS[mine.symptom], HARMS[other.symptom]}
+        is_alike = harms in ({"lost", "stale"}, {"one site", "another"}) and CLASSES[mine.fault] == CLASSES[other.fault]
+        yield "this bug, beside one like it" if is_alike else "this bug", confirm(baseline, lambda: attempt(NEW, other))
+        yield "a message", confirm(baseline, lambda: reworded(attempt(NEW, mine, other), target))
+        yield "a skipped check", confirm(baseline, lambda: unchecked(attempt(NEW, mine, other), target))
+        weak, rare = msgspec.structs.replace(baseline, rate=Tally(1, 3)), mine._replace(chance=mine.chance / 20)
+        yield "luck", confirm(weak, lambda: attempt(NEW, rare))
+        yield "luck, with a control", confirm(weak, lambda: attempt(NEW, rare), lambda: attempt(OLD, rare))
+        yield "this bug, with a control", confirm(weak, lambda: attempt(NEW), lambda: attempt(OLD, mine))
 
 
 @pytest.mark.parametrize(
@@ -72,8 +114,14 @@ def conclusions(seed):
 def test_a_reproducer_keeps_its_bug_and_only_its_fix_is_confirmed(systems):
     counts = Counter(each for seed in range(systems) for each in conclusions(seed))
     assert counts["none", Conclusion.GONE] == counts["this bug", Conclusion.FAILS] == 0
-    assert counts["the other bug", Conclusion.GONE] <= systems / 20
-    assert min(counts["the other bug", Conclusion.FAILS], counts["this bug", Conclusion.GONE]) >= 0.9 * systems
+    print(*(f"{change}: {result} {count}" for (change, result), count in sorted(counts.items())), sep="\n")
+    for change in ("the other bug", "a message", "a skipped check", "luck"):
+        assert counts[change, Conclusion.GONE] <= systems / 20
+    # One in twenty holds over all measurements, and these are only the lucky ones.
+    assert counts["luck, with a control", Conclusion.GONE] <= systems / 10
+    assert counts["this bug, with a control", Conclusion.GONE] >= 0.9 * systems
+    assert counts["the other bug", Conclusion.FAILS] >= 0.9 * systems
+    assert counts["this bug", Conclusion.GONE] >= 0.9 * sum(counts["this bug", each] for each in Conclusion) > 0
 
 
 @pytest.mark.parametrize(
