@@ -30,7 +30,7 @@ from typing import Any, Final, TypeVar
 import msgspec
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, fault_intervals
-from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import SILENT, Effect
 from raftstorm.checkers.servers.server_exits import (
     ORDERLY_CODES,
@@ -159,14 +159,17 @@ class _Faults:
         self.events.append(event)
         own = event.fault or event.f
         self._events_of.setdefault(own, []).append(event)
-        for fault in self._events_of if own == HEAL else [own]:
+        changed = {own}
+        if own == HEAL:  # its failure also changes what a failed injection explains
+            changed.update(self._events_of if event.type is EventType.FAIL else self._unhealed)
+        for fault in changed:
             periods = self._downtimes[fault] = downtimes([*self._events_of[fault], *self._events_of[HEAL]])
             is_active = any(each.in_force and not each.lifted for each in self._intervals([fault]))
             if is_active or any(period.end is None for period in periods):
                 self._unhealed.add(fault)
             else:
                 self._unhealed.discard(fault)
-        return 0 if own == HEAL else self._events_of[own][0].time
+        return min(self._events_of[fault][0].time for fault in changed)
 
     def _active_since(self, time_ns: int) -> set[str]:
         recent = self.events[bisect_left(self.events, time_ns, key=attrgetter("time")) :]

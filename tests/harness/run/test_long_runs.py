@@ -21,6 +21,7 @@ from raftstorm.harness import serve
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.execution import capacity
 from raftstorm.harness.execution.dispatch import create_run, execute, prepare_plan
+from raftstorm.harness.execution.exit_watcher import _Faults
 from raftstorm.harness.execution.real_runner import LONG_RUN_S
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
@@ -50,6 +51,12 @@ def test_no_function_is_called_more_often_for_each_operation_of_a_longer_run(tmp
     short, long = (count_calls(work, generate(tmp_path / f"{seconds}", seconds, rate=20)) for seconds in (32, 96))
     # Linear work triples, and quadratic work grows ninefold.
     assert {name: (short[name], calls) for name, calls in long.items() if calls > 5.5 * short[name] + 300} == {}
+
+
+def test_the_final_heal_does_not_review_the_exits_of_healed_faults(tmp_path):
+    faults, nemesis = _Faults(), generate(tmp_path, 8, rate=20).history().nemesis
+    *_, at_request, at_result = map(faults.add, nemesis)
+    assert at_request == at_result == nemesis[-2].time
 
 
 def test_a_check_reads_each_file_once(tmp_path):
