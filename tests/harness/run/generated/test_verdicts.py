@@ -292,6 +292,8 @@ def test_doctor_waits_for_an_eventual_effect(delay_s, is_ok):
 def test_a_load_whose_writers_ask_only_standbys_proves_no_outage(monkeypatch):
     monkeypatch.setattr(objects, "halves", lambda updates, reads, *_: gen.reserve((1, updates), reads))
     case = replace(HEALTHY, shape="primary", standby_error="read-only", workloads=("set",), concurrency=3)
+    assert run_case(case, time_limit=40).verdict["verdict"] == "valid"  # at the limit, a probe finds the primary
+    monkeypatch.setattr("raftstorm.harness.run.driver.recovery_wait.RecoveryWait.is_outage_due", False)
     verdict = run_case(case, time_limit=40).verdict
     assert "No write succeeded for 3" in gaps(verdict)["outage"]
     assert "n2 got no update from 1 s to 41 s" in gaps(verdict)["neglected-nodes"]
