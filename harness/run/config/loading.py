@@ -51,7 +51,13 @@ from raftstorm.harness.run.config.plugin_selection import (
 )
 from raftstorm.harness.run.config.server_binary import read_program
 from raftstorm.harness.run.config.stated_promises import check_promises
-from raftstorm.harness.run.config.validation import check, check_cluster, check_faults, check_focus
+from raftstorm.harness.run.config.validation import (
+    check,
+    check_cluster,
+    check_faults,
+    check_focus,
+    check_schedule_length,
+)
 from raftstorm.harness.schedules import Bounds, Script, read_script
 from raftstorm.harness.toml_file import TomlFile, read_toml
 from raftstorm.results.storage.errors import StoreError
@@ -212,6 +218,7 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
         faults = _with_upgrade(resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm), experiment)
         check_faults(kind_names(faults), experiment, backend, limitations)
         check_focus(experiment, kind_names(faults))
+        check_schedule_length(msgspec.structs.replace(experiment, nemesis=faults))
     else:
         faults = script.kinds
         check_faults(faults, experiment, backend, limitations)

@@ -34,6 +34,7 @@ BACKEND_OPTIONS: Final = {
 }
 """The options that a backend must list in `accepts`, each with the error for one that does not."""
 SIMULATOR_OPTIONS: Final = ("swarm", "fork", "node-settings", "focus", "simulator-version")
+MAX_RANDOM_FAULTS: Final = 1_000_000
 
 
 def check(experiment: Experiment, backend: type[Backend], system: System) -> None:
@@ -132,6 +133,16 @@ def _check_sync_delay(experiment: Experiment, backend: Backend) -> None:
     reason = backend.unavailable().get(POWER.needs) or (limitation.reason if limitation else None)
     if reason:
         raise BadInput(f"--sync-delay needs the disks that power faults use: {reason}.")
+
+
+def check_schedule_length(experiment: Experiment) -> None:
+    """A random schedule is drawn at once, and nothing else runs meanwhile."""
+    faults = len(experiment.fault_kinds) * experiment.time_limit / (experiment.interval_s * experiment.rarity)
+    if faults > MAX_RANDOM_FAULTS:
+        raise BadInput(
+            f"This run would have about {faults:,.0f} random faults, and the limit is {MAX_RANDOM_FAULTS:,}: "
+            "lower --time-limit, or raise --nemesis-interval."
+        )
 
 
 def check_focus(experiment: Experiment, faults: Sequence[str]) -> None:

@@ -18,7 +18,7 @@ from raftstorm.checkers.coverage.run_outline import SchedulingDelay
 from raftstorm.checkers.history import HistoryError, decode, read_whole
 from raftstorm.checkers.invariants import Availability
 from raftstorm.harness import serve
-from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.errors import BadInput, CannotRun
 from raftstorm.harness.execution import capacity
 from raftstorm.harness.execution.dispatch import create_run, execute, prepare_plan
 from raftstorm.harness.execution.exit_watcher import _Faults
@@ -27,6 +27,7 @@ from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.checking.stored_run import check_run
 from raftstorm.harness.run.checking.time_budgets import TIME_LIMIT_S, budgets
+from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.run.progress import PlainDisplay, Progress
 from raftstorm.harness.run.scheduling_delay import measure_delay
@@ -190,3 +191,9 @@ def test_the_page_of_a_live_run_keeps_the_last_hour(page):
         return counts;
     }"""
     assert page.evaluate(faults_drawn) == [1, 2, 3, 4, 4, 4, 4]
+
+
+def test_a_schedule_that_would_take_minutes_to_draw_is_refused():
+    assert read_plan({"cluster": "sim", "time-limit": "168h"}).kinds
+    with pytest.raises(BadInput, match="5,760,000 random faults"):
+        read_plan({"cluster": "sim", "time-limit": "2000h"})
