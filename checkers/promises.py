@@ -52,7 +52,9 @@ CATALOGUE: Final = {
         is_per_node=True,
     ),
     RECOVERY: Promise("Each operation and key that worked before the faults works again.", limit=RECOVERY_LIMIT),
-    NODE_RECOVERY: Promise("Each node answers again after the faults.", limit=RECOVERY_LIMIT, is_per_node=True),
+    NODE_RECOVERY: Promise(
+        "Each node serves again what it served before the faults.", limit=RECOVERY_LIMIT, is_per_node=True
+    ),
     FAILOVER: Promise(
         "Writes resume while any one node of a replicated role is away.",
         "if failover_timeout_s is set",
@@ -139,7 +141,7 @@ class PromiseRecord(msgspec.Struct):
 
     @property
     def limit(self) -> str:
-        return "" if self.limit_s is None else f"{self.limit_s:g} s from {self.limit_source}"
+        return "" if self.limit_s is None else f"limit {self.limit_s:g} s, from {self.limit_source}"
 
 
 def verdict_of(records: Collection[PromiseRecord]) -> Verdict:

@@ -116,7 +116,7 @@ class RunSession:
         if script and script.warning:
             echo(f"warning: {script.warning}", err=True)
         if self._until_answered:
-            echo(f"running until there is an answer, starting up to {MAX_RUNS} runs in {MAX_MINUTES} minutes", err=True)
+            echo(f"running until there is an answer (at most {MAX_RUNS} runs or {MAX_MINUTES} minutes)", err=True)
         try:
             for verdict in self._run():
                 verdicts.append(verdict)

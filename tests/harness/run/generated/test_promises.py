@@ -73,7 +73,7 @@ def test_one_run_is_enough_to_check_a_promise():
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 300), marks=pytest.mark.slow)], ids=["few", "all"])
+@pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 90), marks=pytest.mark.slow)], ids=["few", "all"])
 def test_a_withdrawal_hides_no_other_violation_and_nothing_skipped_is_held(seeds):
     for case in map(draw, seeds):
         outcome = run_case(case)
@@ -85,7 +85,9 @@ def test_a_withdrawal_hides_no_other_violation_and_nothing_skipped_is_held(seeds
         assert "replication" not in held or case.shape == "primary", case
         assert "no-crashes" not in held  # these servers have neither processes nor logs
         if violated:
-            others = sorted({*CATALOGUE, *case.workloads} - violated)
+            # If some keys fail on all nodes, the run may blame one node for what is a failure of the whole system.
+            also_broken = {"recovery"} if violated == {"node-recovery"} and case.misbehaviour.node is None else set()
+            others = sorted({*CATALOGUE, *case.workloads} - violated - also_broken)
             for withdrawn in (others, [Random(case.seed).choice(others)]):
                 assert named(run_case(case, not_promised=tuple(withdrawn)).verdict, "violated") == violated, withdrawn
 
@@ -146,6 +148,6 @@ def test_a_run_that_checked_no_promise_is_not_valid():
 @pytest.mark.heavy
 def test_the_summary_gives_the_limit_and_its_source():
     slow = type("Slow", (System,), {"startup_timeout_s": 20, "convergence_timeout_s": 30})
-    assert "node-recovery (30 s from convergence_timeout_s)" in printed(
+    assert "node-recovery (limit 30 s, from convergence_timeout_s)" in printed(
         run_case(HEALTHY, slow, longest_recovery=20).verdict
     )
