@@ -338,7 +338,7 @@ class ReplicaLag:
             return "the membership changed"
         if behind := [node for node, pause in self.pauses().items() if pause.length_s >= 1] or [*self.stalls]:
             return f"{', '.join(behind)} stayed behind, but that was no proof"
-        return "" if self._has_compared else "status() shows no single leader with applied indexes"
+        return "" if self._has_compared else "status() has no applied indexes to compare"
 
     def _applied_by_leaders(self) -> list[int]:
         return [replica.applied for replica in self._replicas.values() if replica.role == LEADER]

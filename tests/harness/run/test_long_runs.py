@@ -3,6 +3,7 @@
 import asyncio
 import cProfile
 import io
+import sys
 import time
 from collections import Counter
 from pathlib import Path
@@ -36,7 +37,16 @@ from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.report import excerpt
 
 
+def forget_cached_results():
+    """An earlier test may have cached all that the short run needs, which would make the long one look costly."""
+    modules = [module for name, module in sys.modules.items() if name.startswith("raftstorm.")]
+    for value in (value for module in modules for value in vars(module).values()):
+        if hasattr(type(value), "cache_info") and value.cache_info().maxsize:
+            value.cache_clear()
+
+
 def count_calls(work, folder) -> Counter:
+    forget_cached_results()
     with cProfile.Profile(builtins=False, subcalls=False) as profile:
         work(folder)
     calls = Counter()
