@@ -27,12 +27,6 @@ from raftstorm.harness.plugins.topology import Topology
 _SUBJECT: Final = "A run with --compose"
 
 
-def _announce_build(line: str) -> None:
-    """Explains the delay if planning has to build the node image, since there is no progress display yet."""
-    if line.startswith(("pulling ", "building ", "waiting: ")):
-        logging.getLogger("raftstorm").warning("node image: %s", line)
-
-
 def _check_options(options: Mapping[str, Any], system: System) -> None:
     if options["compose"] is None:
         raise BadInput("--cluster compose needs a compose file: add --compose FILE.")
@@ -139,7 +133,8 @@ class ComposeBackend(DockerBackend):
         from raftstorm.harness.backends.docker.shared_fuse_mounts import propagation_problem
 
         with closing(connect()) as client:
-            image = self.options["image"] or ensure(_announce_build, client)
+            announce = logging.getLogger("raftstorm").warning  # planning has no progress display
+            image = self.options["image"] or ensure(lambda _step: None, client, announce=announce)
             return once_per_search("propagation", lambda: propagation_problem(client, image))
 
     def _prepare_holders(self, spec: ClusterSpec, note: Callable[[str], None]) -> str:

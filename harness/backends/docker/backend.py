@@ -32,10 +32,11 @@ class DockerBackend(Backend):
         from raftstorm.harness.backends.clock_setup import choose_method, clock_setup
         from raftstorm.harness.backends.docker.cluster import DockerCluster
 
+        prepare = partial(self._prepare_engine, spec, spec.packages, advice="`--cluster local` needs no image.")
         return DockerCluster(
             spec.name,
             spec.topology.names,
-            image=await spec.build("node image", partial(self._prepare_engine, spec, spec.packages)),
+            image=await spec.build("node image", prepare),
             keep=spec.keep,
             faulty_disks=spec.faulty_disks,
             clock_rates=spec.clock_rates,
@@ -43,7 +44,9 @@ class DockerBackend(Backend):
             clocks=clock_setup(spec, choose_method(self.system)),
         )
 
-    def _prepare_engine(self, spec: ClusterSpec, packages: Sequence[str], note: Callable[[str], None]) -> str:
+    def _prepare_engine(
+        self, spec: ClusterSpec, packages: Sequence[str], note: Callable[[str], None], advice: str = ""
+    ) -> str:
         """Removes the leftovers of killed runs, and returns the node image, which it builds if necessary."""
         from raftstorm.harness.backends.docker.cleanup import clean_crashed
         from raftstorm.harness.backends.docker.engine import connect
@@ -54,8 +57,9 @@ class DockerBackend(Backend):
             check_limits(spec.faults, client)
             removed = clean_crashed(client)
             spec.report_removed(removed.containers or removed.networks or removed.volumes)
-            image = self.options["image"]
-            return ensure(note, client, packages=packages) if image is None else require(image, client)
+            if (image := self.options["image"]) is not None:
+                return require(image, client)
+            return ensure(note, client, packages=packages, announce=spec.notify, advice=advice)
 
     @classmethod
     def probe(cls) -> None:

@@ -116,7 +116,7 @@ def _image(client: docker.DockerClient) -> Row:
         found=f"not built yet; the next run builds it, {way}"
         if way
         else "not built yet, and no base image is available",
-        hint=f"run `docker pull {PREFERRED}`, or without a registry `raftstorm image build` as root (debootstrap)",
+        hint=f"run `docker pull {PREFERRED}`, or without a registry `raftstorm image build` as root",
     )
 
 

@@ -12,6 +12,7 @@ import docker.errors
 
 from raftstorm.harness.backends.docker.engine import IMAGE_LABEL, engine_errors
 from raftstorm.harness.backends.docker.image.bootstrap import Progress, bootstrapped
+from raftstorm.harness.backends.docker.image.context import node_packages
 from raftstorm.harness.errors import CannotRun
 
 PREFERRED: Final = "debian:bookworm-slim"
@@ -22,10 +23,9 @@ def find_base(client: docker.DockerClient, progress: Progress) -> str:
     """Makes a base image available and returns its name. Raises CannotRun."""
     for name in (PREFERRED, BOOTSTRAPPED):
         if present(client, name):
-            progress(f"base image: {name}")
             return name
     try:
-        pull(client, PREFERRED, progress)
+        pull(client, PREFERRED, lambda _line: progress(f"pulling {PREFERRED}"))
         return PREFERRED
     except CannotRun as pull_error:
         progress(str(pull_error))
@@ -47,7 +47,8 @@ def present(client: docker.DockerClient, name: str) -> bool:
 
 def _bootstrap(client: docker.DockerClient, progress: Progress) -> None:
     changes = [f"LABEL {IMAGE_LABEL}=base", 'CMD ["/bin/sh"]']
-    with bootstrapped(progress) as stream, engine_errors("import the bootstrapped base image"):
+    # Installing the node's packages in the same pass is much faster than in a container afterwards.
+    with bootstrapped(progress, node_packages()) as stream, engine_errors("import the bootstrapped base image"):
         progress(f"importing {BOOTSTRAPPED}")
         # The whole name at once: Podman ignores a separate tag.
         response: Any = client.api.import_image(src=stream, repository=BOOTSTRAPPED, changes=changes)

@@ -1,7 +1,8 @@
 """Builds a Debian from its packages, for machines that reach a Debian mirror but no image registry.
 
-If debootstrap is not installed, its package is downloaded and unpacked into a temporary folder, and runs from there.
-Nothing is installed on this machine. Unpacking a system needs root.
+mmdebstrap is the faster tool, but needs apt and all of Perl, so debootstrap is the fallback. Both check the mirror's
+signatures. If one is missing, its package is unpacked into a temporary folder, and runs from there. Nothing is
+installed on this machine. Unpacking a system needs root.
 """
 
 from __future__ import annotations
@@ -25,15 +26,20 @@ _KEYRING: Final = Path("usr/share/keyrings/debian-archive-keyring.gpg")
 _LAST_LINES: Final = 3
 
 Progress = Callable[[str], object]
+"""Receives the current step, again at every line of its output, so that it can abort a long step by raising."""
 
 
 @contextmanager
-def bootstrapped(progress: Progress) -> Iterator[IO[bytes]]:
-    """Yields a tar stream of a minimal Debian system. Raises CannotRun."""
+def bootstrapped(progress: Progress, packages: Sequence[str] = ()) -> Iterator[IO[bytes]]:
+    """Yields a tar stream of a minimal Debian system with these packages. Raises CannotRun."""
     check_machine()
     with tempfile.TemporaryDirectory(prefix="raftstorm-base-") as scratch:
-        root = Path(scratch) / "root"
-        _debootstrap(Path(scratch), root, progress)
+        try:
+            root = _install("mmdebstrap", Path(scratch), packages, progress)
+        except CannotRun as error:
+            progress(str(error))
+            root = _install("debootstrap", Path(scratch), packages, progress)
+        _slim(root)
         with _tar_of(root) as stream:
             yield stream
 
@@ -46,7 +52,7 @@ def check_machine() -> None:
             f"run `DOCKER_HOST={find_engine().url} raftstorm image build` once as root, or `docker pull "
             "debian:bookworm-slim` on a machine that reaches a registry."
         )
-    wanted = ("wget", "gpgv", "tar", "dpkg-deb") if _installed() else ("wget", "gpgv", "tar", "dpkg-deb", "apt-get")
+    wanted = ["wget", "gpgv", "tar", "dpkg-deb", "debootstrap" if shutil.which("debootstrap") else "apt-get"]
     missing = [program for program in wanted if shutil.which(program) is None]
     if missing:
         raise CannotRun(
@@ -55,33 +61,35 @@ def check_machine() -> None:
         )
 
 
-def _installed() -> str | None:
-    return shutil.which("debootstrap")
+def _install(tool: str, parent: Path, packages: Sequence[str], progress: Progress) -> Path:
+    """Installs Debian with one of the two tools, which take the same arguments, and returns its root directory."""
 
+    def report(_line: str = "") -> None:
+        progress(f"installing Debian {SUITE} from {MIRROR} with {tool}")
 
-def _debootstrap(scratch: Path, root: Path, progress: Progress) -> None:
-    program, environment = _installed() or "", dict(os.environ)
-    keyring = Path("/") / _KEYRING
+    report()
+    scratch = parent.resolve() / tool
+    scratch.mkdir()
+    program, environment = shutil.which(tool), dict(os.environ)
+    root, keyring = scratch / "root", Path("/") / _KEYRING
     if not program:
-        tools = _unpack("debootstrap", scratch, progress)
-        program = str(tools / "usr/sbin/debootstrap")
+        tools = _unpack(tool, scratch, report)
+        program = str(next(tools.glob(f"usr/*bin/{tool}")))
         environment["DEBOOTSTRAP_DIR"] = str(tools / "usr/share/debootstrap")
     if not keyring.exists():
-        keyring = _unpack("debian-archive-keyring", scratch, progress) / _KEYRING
-    progress(f"bootstrapping Debian {SUITE} from {MIRROR}")
-    options = ["--variant=minbase", "--include=ca-certificates", f"--keyring={keyring}"]
-    # debootstrap is a shell script, and may lack its execute bit on a temporary folder mounted noexec.
-    command = ["/bin/sh", program, *options, SUITE, str(root), MIRROR]
+        keyring = _unpack("debian-archive-keyring", scratch, report) / _KEYRING
+    options = ["--variant=minbase", f"--include={','.join(['ca-certificates', *packages])}", f"--keyring={keyring}"]
+    # The temporary folder may be mounted noexec.
+    interpreter = "perl" if tool == "mmdebstrap" else "/bin/sh"
     try:
-        _run(command, environment, progress)
+        _run([interpreter, program, *options, SUITE, str(root), MIRROR], environment, report)
     finally:
         _unmount(root)
-    _slim(root)
+    return root
 
 
 def _unpack(package: str, scratch: Path, progress: Progress) -> Path:
     """Downloads a Debian package and returns the directory into which it was extracted."""
-    progress(f"downloading the package {package}")
     folder = scratch / package
     folder.mkdir()
     try:
@@ -108,6 +116,8 @@ def _run(command: Sequence[str], environment: dict[str, str], progress: Progress
 
     Raises CannotRun with the last lines if it fails. If `progress` raises an exception, the program and its children
     are killed."""
+    if shutil.which(command[0]) is None:
+        raise CannotRun(f"Bootstrapping the base image failed: `{command[0]}` is not installed.")
     lines: list[str] = []
     with _own_group(command, environment, cwd) as process:
         assert process.stdout is not None
@@ -145,15 +155,20 @@ def _own_group(
 
 
 def _unmount(root: Path) -> None:
-    """Unmounts the proc and sys file systems that an interrupted debootstrap leaves behind.
+    """Unmounts the file systems that an interrupted installation leaves behind.
 
     Otherwise, deleting the directory would touch the kernel's files."""
-    for name in ("proc", "sys"):
-        subprocess.run(["umount", "-l", str(root / name)], check=False, capture_output=True)
+    for path in (root / "proc", root / "sys", *root.glob("dev/*")):
+        if not path.is_symlink():  # a link may lead out of the directory
+            subprocess.run(["umount", "-l", str(path)], check=False, capture_output=True)
 
 
 def _slim(root: Path) -> None:
-    """Removes package caches and documentation, which a container does not need."""
+    """Removes package caches and documentation, and the host keys, which containers must not share."""
+    for key in root.glob("etc/ssh/ssh_host_*"):
+        key.unlink()
+    # As in Debian's own images, later installations do not sync every file.
+    (root / "etc/dpkg/dpkg.cfg.d/unsafe-io").write_text("force-unsafe-io\n")
     for below in ("var/cache/apt", "var/lib/apt/lists", "usr/share/doc", "usr/share/man", "usr/share/locale"):
         folder = root / below
         with suppress(FileNotFoundError):

@@ -5,7 +5,7 @@ from __future__ import annotations
 import fcntl
 import io
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from typing import Any, Final
 
@@ -20,6 +20,7 @@ from raftstorm.harness.errors import BadInput, CannotRun
 
 REPOSITORY: Final = "raftstorm/node"
 _LAST_LINES: Final = 3
+_STEP: Final = "step: "
 _COLOURS: Final = re.compile(r"\x1b\[[0-9;]*m")
 
 
@@ -28,13 +29,24 @@ def default_tag() -> str:
     return _tag(build_context())
 
 
-def ensure(progress: Progress, client: docker.DockerClient | None = None, *, packages: Sequence[str] = ()) -> str:
-    """Builds the node image with these extra packages if it is missing, and returns its tag. Raises CannotRun."""
+def ensure(
+    progress: Progress,
+    client: docker.DockerClient | None = None,
+    *,
+    packages: Sequence[str] = (),
+    announce: Callable[[str], object] = lambda _line: None,
+    advice: str = "",
+) -> str:
+    """Builds the node image with these extra packages if it is missing, and returns its tag. Raises CannotRun.
+
+    `announce` receives the reason for the delay, with `advice`, and then each step once."""
     context = build_context()
     tag = _tag(context, packages)
     with _client(client) as engine:
         if present(engine, tag):
             return tag
+        announce(f"Building the node image. This happens once, and can take a few minutes. {advice}".strip())
+        progress = _announcing(lambda step: announce(f"  {step}"), progress)
         with _build_lock(progress):
             if not present(engine, _tag(context)):  # another process may have built it while this one waited
                 _build(engine, context, _tag(context), find_base(engine, progress), progress)
@@ -47,6 +59,7 @@ def build(progress: Progress, *, base: str | None = None, packages: Sequence[str
     """Rebuilds the node image using the layer cache, and returns its tag. Raises BadInput or CannotRun."""
     context = build_context()
     tag = _tag(context, packages)
+    progress = _announcing(progress)
     with _client(None) as client, _build_lock(progress):
         if base is not None and not present(client, base):
             raise BadInput(f"The base image {base} was not found: pull or import it first.")
@@ -62,6 +75,19 @@ def require(tag: str, client: docker.DockerClient | None = None) -> str:
         if present(engine, tag):
             return tag
     raise BadInput(f"The image {tag} was not found: build or pull it, or omit --image to use raftstorm's own.")
+
+
+def _announcing(announce: Callable[[str], object], progress: Progress = lambda _step: None) -> Progress:
+    """Returns a callback that passes every call to `progress`, but only a new step to `announce`."""
+    announced: set[str] = set()
+
+    def report(step: str) -> None:
+        progress(step)
+        if step not in announced:
+            announced.add(step)
+            announce(step)
+
+    return report
 
 
 @contextmanager
@@ -80,7 +106,8 @@ def _tag(context: BuildContext, packages: Sequence[str] = ()) -> str:
 
 
 def _build(client: docker.DockerClient, context: BuildContext, tag: str, base: str, progress: Progress) -> None:
-    progress(f"building {tag} on {base}")
+    step = f"building {tag} on {base}"
+    progress(step)
     # The base is local, so no login is needed. The library offers no public way to keep it from running every
     # credential helper in the user's configuration, any of which may fail or prompt.
     vars(client.api)["_set_auth_headers"] = lambda headers: None
@@ -94,17 +121,19 @@ def _build(client: docker.DockerClient, context: BuildContext, tag: str, base: s
             forcerm=True,
             decode=True,
         )
-        _follow(lines, progress)
+        _follow(lines, step, progress)
 
 
-def _follow(lines: Iterator[dict[str, Any]], progress: Progress) -> None:
-    """Forwards the image build's output line by line. Raises CannotRun with the last lines if the build fails."""
+def _follow(lines: Iterator[dict[str, Any]], step: str, progress: Progress) -> None:
+    """Reports the steps that the Dockerfile prints. Raises CannotRun with the last lines if the build fails."""
     output: list[str] = []
     for line in lines:
         for text in _COLOURS.sub("", str(line.get("stream", ""))).splitlines():
-            if text.strip():
+            if text.startswith(_STEP):
+                step = text.removeprefix(_STEP)
+            elif text.strip():
                 output.append(text.strip())
-                progress(output[-1])
+            progress(step)
         if "error" in line:
             last = " / ".join(output[-_LAST_LINES:])
             raise CannotRun(f"The node image could not be built: {line['error']} (after: {last}).")

@@ -6,6 +6,7 @@ to a new image.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from functools import cache
@@ -40,9 +41,15 @@ def build_context() -> BuildContext:
     """Assembles the node image's build context. Raises CannotRun if the installation is incomplete."""
     root = shipped_source()
     scripts = {f"{_SCRIPTS}{path.name}": path.read_bytes() for path in (root / "bin").iterdir() if path.is_file()}
-    sources = {f"node_image/{path}": content for path, content in node_files(root).items()}
+    sources = {f"rootfs/opt/raftstorm/node_image/{path}": content for path, content in node_files(root).items()}
     dockerfile = (root / "Dockerfile").read_bytes()
     return BuildContext({"Dockerfile": dockerfile, **scripts, **sources})
+
+
+def node_packages() -> list[str]:
+    """Returns the Debian packages that the Dockerfile installs."""
+    (names,) = re.findall(r"packages='(.*?)'", (shipped_source() / "Dockerfile").read_text())
+    return str(names).split()
 
 
 def variant_context(packages: Sequence[str]) -> BuildContext:
@@ -51,9 +58,9 @@ def variant_context(packages: Sequence[str]) -> BuildContext:
     dockerfile = f"""\
 ARG BASE
 FROM ${{BASE}}
-RUN export DEBIAN_FRONTEND=noninteractive \\
+RUN echo "step: installing {install}" && export DEBIAN_FRONTEND=noninteractive \\
  && apt-get -qq update \\
- && apt-get -qq -o Dpkg::Use-Pty=0 install --no-install-recommends {install} > /dev/null \\
+ && apt-get -qq -o Dpkg::Use-Pty=0 install --no-install-recommends {install} \\
  && rm -rf /var/lib/apt/lists/* /var/cache/apt/*
 """
     return BuildContext({"Dockerfile": dockerfile.encode()})

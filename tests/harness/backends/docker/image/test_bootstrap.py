@@ -16,9 +16,12 @@ from raftstorm.harness.backends.docker.image.bootstrap import bootstrapped, chec
 from raftstorm.harness.errors import CannotRun
 
 DEBOOTSTRAP = """#!/bin/sh
-echo "debootstrap $* with ${DEBOOTSTRAP_DIR:-its own}" >> "$LOG"
+echo "${0##*/} $* with ${DEBOOTSTRAP_DIR:-its own}" >> "$LOG"
 echo I: Retrieving
-for root; do case $root in */root) mkdir -p "$root/etc" "$root/usr/share/doc/x" && touch "$root/etc/passwd";; esac; done
+for root; do case $root in */root)
+    mkdir -p "$root/etc/ssh" "$root/etc/dpkg/dpkg.cfg.d" "$root/usr/share/doc"
+    touch "$root/etc/passwd" "$root/etc/ssh/ssh_host_rsa_key" "$root/usr/share/doc/x";;
+esac; done
 """
 APT_GET = """#!/bin/sh
 echo "apt-get $*" >> "$LOG"
@@ -28,13 +31,13 @@ case "$*" in *download*) for package; do :; done; touch "${package}_1_all.deb";;
 DPKG_DEB = """#!/bin/sh
 echo "dpkg-deb $1" >> "$LOG"
 mkdir -p "$3/usr/sbin"
-cp "$TOOLS/debootstrap.sh" "$3/usr/sbin/debootstrap"
+cp "$TOOLS/debootstrap.sh" "$3/usr/sbin/${3##*/}"
 """
 
 
 @pytest.fixture
 def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """Fake every program except debootstrap, and return the file that logs their commands."""
+    """Fake every program, with neither bootstrap tool installed, and return the file that logs their commands."""
     tools, log = tmp_path / "tools", tmp_path / "log"
     tools.mkdir()
     for name, text in {"apt-get": APT_GET, "dpkg-deb": DPKG_DEB, "debootstrap.sh": DEBOOTSTRAP}.items():
@@ -42,6 +45,7 @@ def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
         (tools / name).chmod(0o755)
     for name in ("wget", "gpgv", "umount"):
         (tools / name).symlink_to("/bin/true")
+    (tools / "perl").symlink_to("/bin/sh")
     for name in ("tar", "mkdir", "touch", "cp"):
         (tools / name).symlink_to(str(shutil.which(name)))
     for name, value in {"PATH": str(tools), "LOG": str(log), "TOOLS": str(tools), "LISTS": "there"}.items():
@@ -52,26 +56,30 @@ def log(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def base(lines: list[str]) -> list[str]:
-    with bootstrapped(lines.append) as stream, tarfile.open(fileobj=io.BytesIO(stream.read())) as tar:
-        return sorted(tar.getnames())
+    with bootstrapped(lines.append, ["python3"]) as stream, tarfile.open(fileobj=io.BytesIO(stream.read())) as tar:
+        return sorted(member.name for member in tar if member.isfile())
 
 
 @pytest.mark.processes
-def test_debootstrap_is_fetched_and_nothing_installed(log: Path) -> None:
+@pytest.mark.parametrize("tool", ["mmdebstrap", "debootstrap"])
+def test_one_pass_installs_everything_with_a_fetched_tool(log: Path, tmp_path: Path, tool: str) -> None:
+    if tool == "debootstrap":
+        (tmp_path / "tools" / "perl").unlink()
     lines: list[str] = []
-    assert base(lines) == [".", "./etc", "./etc/passwd", "./usr", "./usr/share", "./usr/share/doc"]
-    fetched, unpacked, ran = log.read_text().splitlines()
-    assert fetched.endswith("download debootstrap")
+    assert base(lines) == ["./etc/dpkg/dpkg.cfg.d/unsafe-io", "./etc/passwd"]
+    *_, fetched, unpacked, ran = log.read_text().splitlines()
+    assert fetched.endswith(f"download {tool}")
     assert unpacked == "dpkg-deb -x"
-    assert "--variant=minbase" in ran
-    assert ran.endswith("/debootstrap/usr/share/debootstrap")
-    assert "I: Retrieving" in lines
+    assert ran.startswith(f"{tool} --variant=minbase --include=ca-certificates,python3 --keyring=/etc/passwd ")
+    assert ran.endswith(f"/{tool}/usr/share/debootstrap")
+    assert lines[-1].endswith(f"with {tool}")
+    assert "I: Retrieving" not in lines
 
 
 @pytest.mark.processes
-def test_an_installed_debootstrap_is_used(log: Path, tmp_path: Path) -> None:
-    (tmp_path / "tools" / "debootstrap").write_text(DEBOOTSTRAP)
-    (tmp_path / "tools" / "debootstrap").chmod(0o755)
+def test_an_installed_debootstrap_needs_no_apt(log: Path, tmp_path: Path) -> None:
+    (tmp_path / "tools" / "apt-get").unlink()
+    (tmp_path / "tools" / "debootstrap.sh").rename(tmp_path / "tools" / "debootstrap")
     base([])
     [ran] = log.read_text().splitlines()
     assert ran.endswith("with its own")
@@ -81,7 +89,7 @@ def test_an_installed_debootstrap_is_used(log: Path, tmp_path: Path) -> None:
 def test_missing_package_lists_are_fetched_once(log: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("LISTS", "")
     base([])
-    assert [line.split()[-1] for line in log.read_text().splitlines()][:3] == ["debootstrap", "update", "debootstrap"]
+    assert [line.split()[-1] for line in log.read_text().splitlines()][:3] == ["mmdebstrap", "update", "mmdebstrap"]
 
 
 @pytest.mark.processes
@@ -106,12 +114,12 @@ def test_names_the_programs_that_are_missing(log: Path, tmp_path: Path) -> None:
 
 @pytest.mark.processes
 def test_interrupt_leaves_no_process(log: Path, tmp_path: Path) -> None:
-    (tmp_path / "tools" / "debootstrap.sh").write_text("/bin/sleep 600 & echo $!; wait\n")
+    (tmp_path / "tools" / "debootstrap.sh").write_text("/bin/sleep 600 & echo $! > $TOOLS/pid; echo started; wait\n")
     started: list[int] = []
 
     def progress(line: str) -> None:
-        if line.isdecimal():
-            started.append(os.pidfd_open(int(line)))
+        if (pid := tmp_path / "tools" / "pid").exists():
+            started.append(os.pidfd_open(int(pid.read_text())))
             raise KeyboardInterrupt
 
     with pytest.raises(KeyboardInterrupt), bootstrapped(progress):

@@ -8,7 +8,7 @@ import tarfile
 import pytest
 
 from raftstorm.harness.backends.docker.image import BuildContext, build_context, default_tag
-from raftstorm.harness.backends.docker.image.context import variant_context
+from raftstorm.harness.backends.docker.image.context import node_packages, variant_context
 
 FILES = {"Dockerfile": b"FROM x", "rootfs/usr/local/bin/node-start": b"#!/bin/sh", "node_image/a.py": b"a"}
 
@@ -44,9 +44,10 @@ def test_archive_depends_on_content_alone() -> None:
 def test_this_installations_context() -> None:
     files = build_context().files
     assert default_tag() == f"raftstorm/node:{build_context().digest}"
-    assert {"Dockerfile", "node_image/runtime/__main__.py", "node_image/bugs.py"} <= files.keys()
+    assert {"Dockerfile", "rootfs/opt/raftstorm/node_image/runtime/__main__.py"} <= files.keys()
+    assert {"python3", "openssh-server"} < set(node_packages())
     assert not [path for path, content in files.items() if content.startswith(b"\x7fELF")], "it must suit any machine"
-    assert not [path for path in files if "__pycache__" in path or path.startswith("node_image/bin")]
+    assert not [path for path in files if "__pycache__" in path or "node_image/bin/" in path]
 
 
 def test_a_variant_has_more_packages_and_a_name_that_follows_from_them() -> None:

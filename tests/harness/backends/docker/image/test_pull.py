@@ -104,3 +104,17 @@ def test_a_failed_pull_gives_every_reason(
     monkeypatch.setenv("DOCKER_HOST", f"unix://{tmp_path}/none.sock")
     with pytest.raises(CannotRun, match=r"bookworm-slim: toomanyrequests\. .*keychain locked.*needs root"):
         find_base(client, lambda line: None)
+
+
+def test_a_build_announces_itself_and_each_step_once(client: docker.DockerClient, fake: FakeEngine) -> None:
+    fake.event = {"stream": "step: installing\nMoving old data out of the way\nMoving old data out of the way\n"}
+    details, announced = [], []
+    for _ in range(2):  # the second call finds the image
+        tag = ensure(details.append, client, announce=announced.append, advice="Be patient.")
+    assert announced == [
+        "Building the node image. This happens once, and can take a few minutes. Be patient.",
+        f"  pulling {PREFERRED}",
+        f"  building {tag} on {PREFERRED}",
+        "  installing",
+    ]
+    assert details[-3:] == ["installing"] * 3, "every line of output is a chance to interrupt the build"
