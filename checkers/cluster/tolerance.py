@@ -91,7 +91,7 @@ class Tolerance:
             return f"writes stopped without {self.outages[0].node}, but that was no proof"
         if self._has_changed_members and not self._tolerated:
             return "the membership changed"
-        return "" if self._tolerated else "no fault took just one node away for long enough"
+        return "" if self._tolerated else "no fault took just one node away for long enough, without other faults"
 
     @property
     def has_spared_leader(self) -> bool:
