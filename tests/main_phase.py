@@ -15,6 +15,7 @@ from raftstorm.checkers.coverage.stats import Statistics
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Step
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.plugins.system import traits
@@ -56,7 +57,8 @@ class Evidence:
                 if isinstance(checker, Statistics):
                     self._minimum.update({(number, f): count for f, count in checker.minimum.items()})
         self._succeeded = Counter[tuple[int | None, str]]()
-        self._scheduled = len(plan.script.faults) if plan.script else int(bool(plan.kinds))
+        rolling = sum(len(plan.node_names) for kind in plan.kinds.values() if stage_of(kind))
+        self._scheduled = len(plan.script.faults) if plan.script else rolling or int(bool(plan.kinds))
         self._active: set[str] = set()
         self._healed = 0
 

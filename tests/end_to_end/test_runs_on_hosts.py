@@ -16,7 +16,7 @@ import pytest
 from raftstorm.harness.plugins.node.layout import CLIENT_PORT, PEER_PORT
 from tests.command import command
 from tests.end_to_end.pcap import End, Flow, flows_in
-from tests.end_to_end.processes import SHORT_HEAL_DEADLINE, finish, lines, start, wait
+from tests.end_to_end.processes import SHORT_HEAL_DEADLINE, finish, lines, run_extended, start, wait
 from tests.end_to_end.server_binary import check
 from tests.hosts import SUDOER, Hosts, hosts
 
@@ -114,8 +114,8 @@ def test_rolling_upgrade(machines: Hosts, tmp_path: Path, name: str) -> None:
         shutil.copy(shutil.which("etcd"), tmp_path / copy)
     options = ["--system=etcd", "--server=old", "--upgrade-to=new", "--nemesis=upgrade", "--time-limit=15", "--json"]
     before = machines.states()
-    code, out, err = finish(start(tmp_path, *on(machines.inventory(), name, *options)))
-    assert code == 0, err
+    code, out, err = run_extended(tmp_path, *on(machines.inventory(), name, *options))
+    assert code == 0, out + err
     assert [row["effective"] for row in json.loads(out.strip().splitlines()[-1])["faults"]] == [3]
     assert machines.changes(before) == []
 

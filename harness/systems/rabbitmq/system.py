@@ -52,9 +52,9 @@ class RabbitSystem(BaseSystem):
     workloads: Sequence[str] = ("queue",)
     at_least_once: Final = True
     startup_timeout_s: Final = 90.0
+    """A server needs about six CPU-seconds to start."""
     failover_timeout_s = 90.0
     needs_majority = True
-    """A server needs about six CPU-seconds to start."""
 
     def __init__(self) -> None:
         self._members = 1

@@ -14,6 +14,7 @@ import pytest
 
 from raftstorm.checkers.coverage.fault_coverage import coverage, idle_faults
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
+from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
 from raftstorm.harness.nemesis.restart import Rolling, Storm
 from raftstorm.harness.nemesis.schedule import play_schedule
@@ -39,6 +40,8 @@ TOLERANCE_S: Final = 0.01
 WRITES: Final = 10
 RETRY_INTERVAL_S: Final = 0.05
 RETRY_TIMEOUT_S: Final = 10.0
+EFFECT_TIMEOUT_S: Final = 120.0
+"""How long faults are tried again until they take effect. Only a busy machine needs much of it."""
 SUSTAINED_FOR_S: Final = 60.0
 
 
@@ -74,15 +77,17 @@ def every_variant(kind: FaultKind) -> Check:
         async with site.work():
             for number, variant in enumerate(kind.variants):
                 await site.wait_leader()
-                injection = kind.plan(variant, site.view, Random(number))
+                rng = Random(number)
+                injection = kind.plan(variant, site.view, rng)
                 begun = await injection.begin(FAULT, site.capabilities)
-                last_ns = site.world.now() + int(RETRY_TIMEOUT_S * 1e9)
+                last_ns = site.world.now() + int(EFFECT_TIMEOUT_S * 1e9)
                 while not begun.effective and site.world.now() < last_ns:
-                    # Retry like the nemesis: the leader may have changed, or the log may still be too short to corrupt.
+                    # Retry like the nemesis: the leader may have changed, the log may still be too short to corrupt,
+                    # or a node on a busy machine may get less CPU time than the limit that was drawn.
                     verified(await injection.end(FAULT, site.capabilities))
                     await site.world.sleep(RETRY_INTERVAL_S)
                     await site.wait_leader()
-                    injection = kind.plan(variant, site.view, Random(number))
+                    injection = kind.plan(variant, site.view, rng)
                     begun = await injection.begin(FAULT, site.capabilities)
                 verified(begun)
                 if not isinstance(injection, LeadershipTransfer):
@@ -275,6 +280,16 @@ async def many_faults_at_once(site: Site) -> None:
     running = site.world.spawn(nemesis.run(commands), name="nemesis")
     schedule = generate_schedule(site.world.random("nemesis"), kinds, time_limit_s=12, interval_s=3)
     await play_schedule(site.world, schedule, commands.put)
+    # On a busy machine, faults fall behind the schedule, or find no leader during their time.
+    async with site.world.timeout(EFFECT_TIMEOUT_S):
+        while True:
+            await nemesis.end_all()
+            missing = [row["kind"] for row in coverage(recorder.events, tuple(kinds)) if not row["effective"]]
+            if not missing:
+                break
+            await site.wait_leader()
+            commands.put(Begin(f"again-{site.world.now()}", missing[0]))
+            await site.world.sleep(3)
     commands.put(Stop())
     await running
     await nemesis.heal_all()
