@@ -15,14 +15,12 @@ from uuid import uuid4
 import docker
 import pytest
 from hypothesis import settings
-from xdist.remote import Producer
-from xdist.scheduler import Scheduling
 
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.docker.image import ensure
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.run.runtime_tuning import tune_process
-from tests.scheduling import TwoEndedScheduling, lower_priority, sort_tests, worker_count
+from tests.scheduling import sort_tests, worker_count
 
 pytest_plugins = ["tests.browser", "tests.audit.plugin"]
 
@@ -42,10 +40,6 @@ def selected_markers(config: pytest.Config) -> str:
     return config.option.markexpr or (DEFAULT_MARKERS if is_bare else "not slow")
 
 
-def pytest_xdist_make_scheduler(config: pytest.Config, log: Producer) -> Scheduling | None:
-    return TwoEndedScheduling(config, log) if config.getvalue("dist") == "loadfile" else None
-
-
 def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
     return worker_count(waiting=0 if selected_markers(config) in ("quick", DEFAULT_MARKERS) else 2)
 
@@ -53,8 +47,6 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int:
 def pytest_configure(config: pytest.Config) -> None:
     tune_process()
     config.option.markexpr = selected_markers(config)
-    if (worker := getattr(config, "workerinput", None)) is not None:
-        lower_priority(worker["workerid"])
 
 
 @pytest.hookimpl(wrapper=True)

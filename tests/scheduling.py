@@ -1,9 +1,6 @@
-"""Schedules test files so that the CPUs stay busy.
+"""Orders test files so that real nodes do not compete with CPU-bound tests, and no worker ends with a long file.
 
-Tests with real nodes mostly wait for elections, faults or the Docker engine. Half of the workers take those first,
-longest first. The other half run at a lower priority and start from the other end, with the CPU-bound tests. Real nodes
-therefore get a CPU when they need one, and no worker is left with a long file at the end.
-
+Files with real processes come first, and then the others, each longest first. .ci/run separates the two kinds entirely.
 A file stays on one worker, so that its clusters start only once.
 """
 
@@ -14,8 +11,6 @@ from collections import Counter
 from typing import Final
 
 import pytest
-from xdist.scheduler import LoadFileScheduling
-from xdist.workermanage import WorkerController
 
 IO_BOUND: Final = (
     "tests/harness/nightly/test_five_nights.py",
@@ -69,38 +64,18 @@ CPU_BOUND: Final = (
 """CPU-bound files, longest first."""
 
 
-NICENESS: Final = 10
-
-
 def sort_tests(items: list[pytest.Item]) -> None:
-    """Puts I/O-bound files first and CPU-bound files last, with the rest between them by number of tests."""
-    ranks = {name: (0, rank) for rank, name in enumerate(IO_BOUND)}
-    ranks |= {name: (2, -rank) for rank, name in enumerate(CPU_BOUND)}
+    """A file that is not listed is ranked by its number of tests."""
+    ranks = {name: rank for rank, name in enumerate(IO_BOUND + CPU_BOUND)}
     sizes = Counter(file_of(item.nodeid) for item in items)
-    items.sort(key=lambda item: ranks.get(file := file_of(item.nodeid), (1, sizes[file])))
+    real = {file_of(item.nodeid) for item in items if any(map(item.get_closest_marker, ("docker", "processes")))}
+    items.sort(key=lambda item: ((file := file_of(item.nodeid)) not in real, ranks.get(file, len(ranks)), -sizes[file]))
 
 
 def file_of(nodeid: str) -> str:
     return nodeid.partition("::")[0]
 
 
-class TwoEndedScheduling(LoadFileScheduling):
-    def _assign_work_unit(self, node: WorkerController) -> None:
-        if is_background_worker(node.gateway.id):
-            self.workqueue.move_to_end(next(reversed(self.workqueue)), last=False)
-        super()._assign_work_unit(node)
-
-
-def is_background_worker(worker: str) -> bool:
-    """Decides by the worker's name (gw0, gw1, ...), because workers register with the scheduler in any order."""
-    return int(worker.removeprefix("gw")) % 2 == 1
-
-
 def worker_count(waiting: int) -> int:
     """One worker per CPU, plus those that are expected to be waiting for real nodes."""
     return len(os.sched_getaffinity(0)) + waiting if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-
-
-def lower_priority(worker: str) -> None:
-    if is_background_worker(worker):
-        os.nice(NICENESS)
