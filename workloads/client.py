@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Hashable, Sequence
+from itertools import chain, count
 from typing import Any, Final
 
 import msgspec
@@ -109,7 +110,9 @@ class SessionClient:
         self._spread_reads = spread_reads
         self._sessions: dict[str, Session] = {}
         self._session_names: dict[str, str] = defaultdict(lambda: session)
-        """By node. Sessions have the client's name, unless `_connect` gives them another."""
+        """By node. Sessions have the client's name, unless `_session` gives them another."""
+        self._updaters: dict[str, Session] = {}
+        """The session that has sent updates under each name."""
         self._reads = 0
         self._highest_index = 0
         self._search = search or LeaderSearch(nodes)
@@ -136,11 +139,7 @@ class SessionClient:
         node = self._choose_node(invocation, kind)
         min_index = self._highest_index if invocation.read == SEQUENTIAL else None
         try:
-            if node.name not in self._sessions:
-                self._connect(
-                    node, needs_own_name=invocation.node not in (None, self._nodes[0].name) and not kind.read_only
-                )
-            response = await self._call(self._sessions[node.name], invocation, min_index or 0)
+            response = await self._call(self._session(node, invocation, kind), invocation, min_index or 0)
         except (Definite, Indefinite) as error:
             self._search.tried(node, kind, invocation.f, self._world.now(), answered=isinstance(error, Refused))
             failure = self._handle_error(error, node, kind)
@@ -164,13 +163,31 @@ class SessionClient:
         self._reads += 1
         return self._nodes[(self._reads - 1) % len(self._nodes)]
 
+    def _session(self, node: Node, invocation: Invocation, kind: _RequestKind) -> Session:
+        """Returns the session for a request, and opens it if necessary.
+
+        Each session numbers its updates from the start. If a second one sent updates under the same name, whether to
+        another node or after a reconnection, a server would mistake them for retries."""
+        if node.name not in self._sessions:
+            if getattr(self._system, "simulated", False):  # stored simulations share the name wherever possible
+                is_renamed = invocation.node not in (None, self._nodes[0].name) and not kind.read_only
+            else:
+                is_renamed = node is not self._nodes[0] or self._session_names[node.name] in self._updaters
+            self._connect(node, needs_own_name=is_renamed)
+        session = self._sessions[node.name]
+        if not kind.read_only and self._updaters.setdefault(self._session_names[node.name], session) is not session:
+            self._sessions.pop(node.name).close()
+            self._connect(node, needs_own_name=True)
+            return self._session(node, invocation, kind)
+        return session
+
     def _connect(self, node: Node, *, needs_own_name: bool) -> None:
         # With client faults, each group of processes reaches the node in its own way.
         view = node.seen_by(self._process) if getattr(node, "client_views", None) else node
         if needs_own_name:
-            # Each session numbers its updates from the start. If a second session sent updates under the same name,
-            # they would be mistaken for retries.
-            self._session_names[node.name] = f"{self._name}-{node.name}"
+            own = f"{self._name}-{node.name}"
+            names = chain([own], (f"{own}-{number}" for number in count(len(self._updaters))))
+            self._session_names[node.name] = next(name for name in names if name not in self._updaters)
         name = self._session_names[node.name]
         self._sessions[node.name] = self._system.connect(self._world, view, timeout_s=self._timeout_s, session=name)
 

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+from itertools import count
+from random import Random
+from types import SimpleNamespace
 from typing import Any
 
 import msgspec
@@ -9,7 +12,7 @@ import pytest
 
 from raftstorm.checkers.events import EventType
 from raftstorm.harness.plugins.client import Completion, Invocation
-from raftstorm.harness.plugins.system import Definite, Indefinite, Refused, Response
+from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Refused, Response
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.workloads.client import client_factory
@@ -161,3 +164,36 @@ def test_an_indefinite_error_is_followed_by_a_back_off_except_in_the_simulator(s
     system = Fixed(Indefinite("the connection was closed"))
     system.simulated = simulated
     assert [completion.back_off_s for completion in invoke(system, WRITE, READ)] == [back_off_s] * 2
+
+
+class Deduplicating:
+    """Like the bundled node, it takes an update with a known session name and sequence number for a retry."""
+
+    def __init__(self, rng: Random, simulated: bool) -> None:
+        self.rng, self.simulated, self.request_ids = rng, simulated, []
+
+    def connect(self, world: World, node: Any, *, timeout_s: float, session: str) -> Any:
+        sequence = count()
+
+        async def read(key: str, **options: Any) -> Response:
+            await world.sleep(1)
+            return Response()
+
+        async def write(key: str, value: Any) -> Response:
+            self.request_ids.append((session, next(sequence)))
+            if self.rng.random() < 0.2:
+                raise NotLeader("ask another")
+            return Response()
+
+        return SimpleNamespace(read=read, write=write, close=lambda: None)
+
+
+@pytest.mark.parametrize("simulated", [False, True])
+def test_no_update_looks_like_a_retry_after_timeouts_or_on_other_nodes(simulated: bool) -> None:
+    choices = [msgspec.structs.replace(each, node=node) for each in (READ, WRITE) for node in (None, "n1", "n2", "n3")]
+    choices.append(msgspec.structs.replace(READ, timeout_s=0.1))
+    for seed in range(30):
+        system = Deduplicating(rng := Random(seed), simulated)
+        invocations = rng.choices(choices, k=20)
+        invoke(system, *invocations, spread=seed % 2 == 0)
+        assert len(set(system.request_ids)) == sum(each.f == "write" for each in invocations), seed
