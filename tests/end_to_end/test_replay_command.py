@@ -78,7 +78,6 @@ def test_simulated_run(project: Path) -> None:
     assert_reproduces(command, project, "results", "gztar")
 
 
-@pytest.mark.slow
 def test_live_run(project: Path) -> None:
     output = output_of_failure(f"raftstorm live {OPTIONS}", project, "run 2s\nkill all --for 1s\nrun 3s\n")
     assert printed_command((project / "results/runs/latest/report.html").read_text()) == printed_command(output)
@@ -95,7 +94,6 @@ def test_live_run_on_real_nodes(project: Path) -> None:
     assert "\nReproduced: " in output_of_failure(command, downloads)
 
 
-@pytest.mark.slow
 def test_pytest_failure(project: Path) -> None:
     (project / "test_restart.py").write_text(TEST_MODULE)
     assert_reproduces(printed_command(output_of_failure("pytest", project)), project, "results")

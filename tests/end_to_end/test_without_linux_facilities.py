@@ -75,14 +75,12 @@ def test_checkpoints_die_with_their_parent(tmp_path: Path) -> None:
         wait_gone(checkpoints)
 
 
-@pytest.mark.slow
 def test_pinpoint() -> None:
     options = "--workload register --bug forget-vote --seed 2 --time-limit 8 --rate 30 --nodes 3"
     python(f"-m raftstorm run --cluster sim {options}", exit_code=1)
     assert '"complete":true' in python("-m raftstorm pinpoint --tries 10 --json")
 
 
-@pytest.mark.slow
 def test_the_pytest_fixture() -> None:
     Path("pytest.ini").write_text(f"[pytest]\nraftstorm =\n cluster=sim\n nodes=3\n seed=1\n results={LONG_NAME}\n")
     Path("test_it.py").write_text("def test_it(raftstorm_cluster): raftstorm_cluster.isolate('leader')\n")

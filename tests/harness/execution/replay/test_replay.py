@@ -174,7 +174,6 @@ def test_a_missing_node_source_names_the_commit(failing: RunFolder, capsys: pyte
     assert "`git checkout ab12ab12ab12`" in capsys.readouterr().err
 
 
-@pytest.mark.slow
 @pytest.mark.heavy
 def test_a_crash_replays_identically_in_another_checkout(replay: Replay) -> None:
     shutil.copytree(ROOT / "node_image", "here", ignore=shutil.ignore_patterns("__pycache__"))
