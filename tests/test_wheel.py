@@ -176,7 +176,6 @@ def test_a_build_does_not_depend_on_links(wheel: Path, unzipped: Path, tmp_path:
     assert all((unzipped / "raftstorm" / name / "__init__.py").is_file() for name in PACKAGES)
 
 
-@pytest.mark.slow
 def test_a_source_distribution_has_everything(wheel: Path, tmp_path: Path) -> None:
     subprocess.run([sys.executable, "-m", "hatchling", "build", "-t", "sdist", "-d", tmp_path], cwd=ROOT, check=True)
     (packed,) = tmp_path.glob("*.tar.gz")
@@ -230,7 +229,6 @@ def test_the_start_up_hook_is_frozen() -> None:
     assert hashlib.sha256((ROOT / "raftstorm/old_names.pth").read_bytes()).hexdigest().startswith("7d444aa4b649")
 
 
-@pytest.mark.slow
 def test_the_pytest_plugin_in_such_a_project(python: Path, project: Path) -> None:
     """pytest discovers the plug-in, which imports nothing else into the test process."""
     (project / "test_failover.py").write_text(TESTS)

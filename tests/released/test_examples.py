@@ -59,9 +59,8 @@ def test_system_and_fault(stored: Path) -> None:
     assert any(event["type"] == "ok" and "one-processor" in event["f"] for event in events)
 
 
-@pytest.mark.slow
 @pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
-@releases_with("client_plug_in.py")
+@releases_with("client_plug_in.py", costly=True)
 def test_client_system(stored: Path) -> None:
     verdicts = run_with_plug_ins("--cluster local --system client_plug_in.py --nemesis none")
     assert verdicts["register: linearizable"] == "valid"

@@ -31,6 +31,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import anomaly_title
+from tests.sampling import slow_after
 
 pytestmark = pytest.mark.heavy
 
@@ -315,8 +316,7 @@ def test_of_many_faults_the_guilty_one_comes_first_and_no_later_one_is_listed(sc
     assert max(int(event.fault[1:]) for event in cause.events if event.fault) == position, cause.events
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("scenario", SCENARIOS)
-@pytest.mark.parametrize("seed", range(2, 12))
+@pytest.mark.parametrize("scenario", slow_after(1, SCENARIOS))
+@pytest.mark.parametrize("seed", slow_after(1, range(2, 12)))
 def test_claims_agree_with_the_simulator_for_many_seeds(scenario, seed):
     checked_facts(scenario, seed, indexes=bool(seed % 2))

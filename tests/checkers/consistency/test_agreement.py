@@ -25,7 +25,8 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL, steps
 from tests.checkers.consistency.brute_force import BruteForce
 from tests.checkers.consistency.histories import random_history
-from tests.seeded_random import randoms
+from tests.sampling import sizes
+from tests.seeded_random import check_seeds, randoms
 
 pytestmark = pytest.mark.heavy
 
@@ -63,20 +64,9 @@ def compare(rng: random.Random, shape: dict[str, Any]) -> None:
 
 
 @shapes
-@settings(max_examples=60)
-@given(rng=randoms)
-def test_agrees_with_the_definitions(shape: dict[str, Any], rng: random.Random) -> None:
-    compare(rng, shape)
-
-
-@pytest.mark.slow
-@shapes
-def test_agrees_with_the_definitions_on_many_seeds(shape: dict[str, Any]) -> None:
-    for seed in range(25_000):
-        try:
-            compare(random.Random(seed), shape)
-        except AssertionError as error:
-            raise AssertionError(f"with seed {seed} of {shape}") from error
+@sizes("seeds", 60, slow=25_000)
+def test_agrees_with_the_definitions(seeds: int, shape: dict[str, Any]) -> None:
+    check_seeds(seeds, lambda rng: compare(rng, shape))
 
 
 @shapes

@@ -18,9 +18,12 @@ def test_any_bytes(data: bytes, format: str) -> None:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", range(4))
-def test_mutated_histories(seed: int) -> None:
-    for data in inputs(seed, 100):
+@pytest.mark.parametrize(
+    ("seed", "count"),
+    [(0, 100), *(pytest.param(*case, marks=pytest.mark.slow) for case in [(1, 100), (2, 100), (3, 100), (7, 50_000)])],
+)
+def test_mutated_histories(seed: int, count: int) -> None:
+    for data in inputs(seed, count):
         for format in FORMATS:
             assert outcome(data, format) in ("history", "refused")
 
@@ -32,10 +35,3 @@ def test_a_nested_name_that_is_not_utf_8() -> None:
 @pytest.mark.parametrize("data", SEEDS, ids=range(len(SEEDS)))
 def test_seed_inputs_are_valid(data: bytes) -> None:
     assert outcome(data, "auto") == "history"
-
-
-@pytest.mark.slow
-def test_many_mutated_histories() -> None:
-    for data in inputs(7, 50_000):
-        for format in FORMATS:
-            assert outcome(data, format) in ("history", "refused")

@@ -15,6 +15,7 @@ from raftstorm.checkers.invariants.imported_bank import BankFromFile, accept_ini
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.invariants.histories import check, completed, history, kinds, lost, simulate
 from tests.checkers.invariants.test_bank import INITIAL, Accounts, corrupt, moved, read, transfer
+from tests.sampling import sizes
 
 
 @pytest.mark.parametrize(
@@ -113,10 +114,6 @@ def against_every_choice(seed: int) -> bool:
     return not right
 
 
-def test_against_every_choice() -> None:
-    assert sum(map(against_every_choice, range(150))) > 20
-
-
-@pytest.mark.slow
-def test_against_every_choice_at_length() -> None:
-    assert sum(map(against_every_choice, range(150, 10_000))) > 1000
+@sizes(("seeds", "invalid"), (range(150), 20), slow=(range(150, 10_000), 1000))
+def test_against_every_choice(seeds: range, invalid: int) -> None:
+    assert sum(map(against_every_choice, seeds)) > invalid

@@ -1,4 +1,4 @@
-"""Compares every invariant checker with its brute force, on 100,000 histories in total.
+"""Compares every invariant checker with its brute force, on 10,000 histories each in the slow cases.
 
 pytest -m slow tests/checkers/invariants
 """
@@ -23,12 +23,11 @@ from tests.checkers.invariants import (
     test_total_queue,
     test_unique_ids,
 )
+from tests.sampling import sizes
+from tests.seeded_random import check_seeds
 
-CASES = 10_000
-"""The number of histories per checker."""
 
-
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     "against",
     [
@@ -46,9 +45,6 @@ CASES = 10_000
     ],
     ids=lambda against: against.__module__.rsplit("test_")[-1],
 )
-def test_many_cases(against: Callable[[Random], None]) -> None:
-    for seed in range(CASES):
-        try:
-            against(Random(seed))
-        except AssertionError as error:
-            raise AssertionError(f"seed {seed}") from error
+@sizes("seeds", 10, slow=10_000)
+def test_many_cases(seeds: int, against: Callable[[Random], None]) -> None:
+    check_seeds(seeds, against)

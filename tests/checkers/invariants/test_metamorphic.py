@@ -44,6 +44,7 @@ from tests.checkers.invariants import (
 from tests.checkers.invariants.histories import call, check, history, info, simulate
 from tests.checkers.invariants.test_exactly_once import Log
 from tests.checkers.invariants.test_unique_ids import generated
+from tests.sampling import sizes
 
 pytestmark = pytest.mark.heavy
 
@@ -226,8 +227,9 @@ def name_of(one: Any) -> str:
 
 @pytest.mark.parametrize("change", CHANGES, ids=name_of)
 @pytest.mark.parametrize("subject", SUBJECTS, ids=name_of)
-def test_verdicts_are_unchanged(subject: Subject, change: Any) -> None:
-    for seed in range(8):
+@sizes("seeds", 8, slow=500)
+def test_verdicts_are_unchanged(seeds: int, subject: Subject, change: Any) -> None:
+    for seed in range(seeds):
         holds(subject, change, Random(seed))
 
 
@@ -246,15 +248,7 @@ def tolerates_lost_responses(subject: Subject, rng: Random) -> None:
 
 
 @pytest.mark.parametrize("subject", SUBJECTS, ids=name_of)
-def test_dropping_a_response_never_creates_an_anomaly(subject: Subject) -> None:
-    for seed in range(15):
-        tolerates_lost_responses(subject, Random(seed))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("subject", SUBJECTS, ids=name_of)
-def test_many_changes(subject: Subject) -> None:
-    for seed in range(500):
-        for change in CHANGES:
-            holds(subject, change, Random(seed))
+@sizes("seeds", 15, slow=500)
+def test_dropping_a_response_never_creates_an_anomaly(seeds: int, subject: Subject) -> None:
+    for seed in range(seeds):
         tolerates_lost_responses(subject, Random(seed))

@@ -36,7 +36,8 @@ from raftstorm.old_names.validators.register_counterexample import core_flaw
 from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
-from tests.seeded_random import randoms
+from tests.sampling import sizes
+from tests.seeded_random import check_seeds, randoms
 
 pytestmark = pytest.mark.heavy
 
@@ -54,20 +55,9 @@ shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 
 
 @shapes
-@given(rng=randoms)
-@settings(max_examples=60)
-def test_algorithms_agree_with_brute_force(shape: Shape, rng: random.Random) -> None:
-    compare(rng, shape)
-
-
-@pytest.mark.slow
-@shapes
-def test_algorithms_agree_with_brute_force_on_many_seeds(shape: Shape) -> None:
-    for seed in range(15_000):
-        try:
-            compare(random.Random(seed), shape)
-        except AssertionError as error:
-            raise AssertionError(f"with seed {seed} of {shape}") from error
+@sizes("seeds", 60, slow=15_000)
+def test_algorithms_agree_with_brute_force(seeds: int, shape: Shape) -> None:
+    check_seeds(seeds, lambda rng: compare(rng, shape))
 
 
 def compare(rng: random.Random, shape: Shape) -> None:

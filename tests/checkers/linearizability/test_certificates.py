@@ -7,7 +7,6 @@ from collections.abc import Sequence
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History, Operation
@@ -16,7 +15,8 @@ from raftstorm.checkers.verdict import Verdict
 from raftstorm.old_names.validators.register_counterexample import core_flaw
 from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
-from tests.seeded_random import randoms
+from tests.sampling import sizes
+from tests.seeded_random import check_seeds
 
 STALE: list[Row] = [(3, "w", 41, 0, 1), (3, "w", 52, 2, 3), (7, "r", 41, 4, 5), (7, "r", 52, 6, 7)]
 SEQUENTIAL: list[Row] = [(0, "w", 1, 0, 1), (1, "r", 1, 2, 3), (0, "w", 2, 4, 5), (1, "r", 2, 6, 7)]
@@ -60,24 +60,14 @@ LONG = Shape(min_operations=500, max_operations=700, wrong=0.002)
 
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
-@given(rng=randoms)
-@settings(max_examples=25)
-def test_every_verdict_has_a_certificate(shape: Shape, rng: random.Random) -> None:
-    certified(Simulation(rng, shape).run(), shape.initial, rng)
+@sizes("seeds", 25, slow=10_000)
+def test_every_verdict_has_a_certificate(seeds: int, shape: Shape) -> None:
+    check_seeds(seeds, lambda rng: certified(Simulation(rng, shape).run(), shape.initial, rng))
 
 
-@pytest.mark.parametrize("seed", range(6))
-def test_long_histories_have_certificates(seed: int) -> None:
-    rng = random.Random(seed)
-    certified(Simulation(rng, LONG).run(), None, rng)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("shape", [*SHAPES.values(), LONG], ids=[*SHAPES, "long"])
-def test_every_verdict_has_a_certificate_on_many_seeds(shape: Shape) -> None:
-    for seed in range(500 if shape is LONG else 10_000):
-        rng = random.Random(seed)
-        certified(Simulation(rng, shape).run(), shape.initial, rng)
+@sizes("seeds", 6, slow=500)
+def test_long_histories_have_certificates(seeds: int) -> None:
+    check_seeds(seeds, lambda rng: certified(Simulation(rng, LONG).run(), None, rng))
 
 
 def certified(history: History, initial: Any, rng: random.Random) -> None:

@@ -23,6 +23,7 @@ from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.old_names.validators.register_counterexample import core_flaw, possible
 from tests.checkers.linearizability.histories import Row, Shape, Simulation, operations
+from tests.sampling import sizes
 
 SHAPES = {
     "repeating": Shape(distinct=False, wrong=0.2),
@@ -36,14 +37,9 @@ VALID_SHAPES = {
 
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
-def test_each_operation_is_needed(shape: Shape) -> None:
-    assert check_counterexamples(shape, 150) > 5
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
-def test_each_operation_is_needed_on_many_seeds(shape: Shape) -> None:
-    assert check_counterexamples(shape, 20_000) > 1_000
+@sizes(("seeds", "counterexamples"), (150, 5), slow=(20_000, 1_000))
+def test_each_operation_is_needed(seeds: int, counterexamples: int, shape: Shape) -> None:
+    assert check_counterexamples(shape, seeds) > counterexamples
 
 
 def check_counterexamples(shape: Shape, seeds: int) -> int:
@@ -74,14 +70,9 @@ def from_one_moment(ops: Sequence[Operation], found: Sequence[Action], outcome: 
 
 
 @pytest.mark.parametrize("shape", VALID_SHAPES.values(), ids=VALID_SHAPES.keys())
-def test_possible_states_are_sound(shape: Shape) -> None:
-    check_possible_states(shape, 150)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("shape", VALID_SHAPES.values(), ids=VALID_SHAPES.keys())
-def test_possible_states_are_sound_on_many_seeds(shape: Shape) -> None:
-    check_possible_states(shape, 20_000)
+@sizes("seeds", 150, slow=20_000)
+def test_possible_states_are_sound(seeds: int, shape: Shape) -> None:
+    check_possible_states(shape, seeds)
 
 
 def check_possible_states(shape: Shape, seeds: int) -> None:

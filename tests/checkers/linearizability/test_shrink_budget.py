@@ -16,6 +16,7 @@ from raftstorm.checkers.linearizability import check_register
 from raftstorm.checkers.shrinking import CheckCounter, ShrinkBudget
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.old_names.validators.register_counterexample import core_flaw
+from tests.sampling import sizes
 
 REPEATING = ("5 values", "2 values", "5 values, mostly compare-and-sets", "100 values, 10 unknown", "string appends")
 
@@ -28,10 +29,11 @@ def test_counterexamples_are_minimal(kind: str) -> None:
     assert max(map(len, shown)) <= 12
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("kind", KINDS)
-def test_counterexamples_are_minimal_on_many_seeds(kind: str) -> None:
-    for seed in range(300):
+@sizes("seeds", 2, slow=300)
+def test_counterexamples_are_minimal_in_every_kind_of_history(seeds: int, kind: str) -> None:
+    for seed in range(seeds):
         check_counterexample(kind, operations=300, seed=seed)
 
 

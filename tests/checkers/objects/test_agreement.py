@@ -8,7 +8,6 @@ from dataclasses import replace
 from functools import partial
 
 import pytest
-from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, NotApplicable, Outcome
@@ -21,7 +20,8 @@ from raftstorm.checkers.objects.search import search
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.old_names.validators.objects import core_flaw, flaw, possible
 from tests.checkers.objects.histories import Shape, Simulation, history
-from tests.seeded_random import randoms
+from tests.sampling import sizes
+from tests.seeded_random import check_seeds
 
 SHAPES = {
     "fifo-queue": Shape("fifo-queue"),
@@ -64,20 +64,9 @@ shapes = pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES.keys())
 
 @pytest.mark.heavy
 @shapes
-@given(rng=randoms)
-@settings(max_examples=10)
-def test_algorithms_agree_with_brute_force(shape: Shape, rng: random.Random) -> None:
-    compare(rng, shape)
-
-
-@pytest.mark.slow
-@shapes
-def test_algorithms_agree_with_brute_force_on_many_seeds(shape: Shape) -> None:
-    for seed in range(4_000):
-        try:
-            compare(random.Random(seed), shape)
-        except AssertionError as error:
-            raise AssertionError(f"with seed {seed} of {shape}") from error
+@sizes("seeds", 10, slow=4_000)
+def test_algorithms_agree_with_brute_force(seeds: int, shape: Shape) -> None:
+    check_seeds(seeds, lambda rng: compare(rng, shape))
 
 
 @pytest.mark.parametrize("model", ["fifo-queue", "stack"])
@@ -114,14 +103,11 @@ longer = pytest.mark.parametrize("shape", LONGER.values(), ids=LONGER.keys())
 
 @pytest.mark.heavy
 @longer
-def test_truncated_counterexamples_are_valid(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
-    check_with_cuts(shape, 12, monkeypatch)
-
-
-@pytest.mark.slow
-@longer
-def test_truncated_counterexamples_are_valid_on_many_seeds(shape: Shape, monkeypatch: pytest.MonkeyPatch) -> None:
-    assert check_with_cuts(shape, 400, monkeypatch) > 20
+@sizes(("seeds", "cuts"), (12, 0), slow=(400, 20))
+def test_truncated_counterexamples_are_valid(
+    seeds: int, cuts: int, shape: Shape, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    assert check_with_cuts(shape, seeds, monkeypatch) > cuts
 
 
 def check_with_cuts(shape: Shape, seeds: int, monkeypatch: pytest.MonkeyPatch) -> int:

@@ -6,7 +6,6 @@ from itertools import product
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftstorm.checkers.checker import Budget, Recording
@@ -16,6 +15,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential import LinearizableByIndex, SequentialByIndex, StaleByIndex
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.sequential.histories import Row, history
+from tests.sampling import given_examples
 
 VALID: dict[str, list[Row]] = {
     "a lagging follower": [(0, "w", "x", 1, "ok", 5), (1, "r", "x", None, "ok", 4)],
@@ -222,17 +222,8 @@ def claimed_histories(draw: st.DrawFn) -> History:
     return history(rows)
 
 
-@pytest.mark.slow
-@settings(max_examples=100_000)
-@given(claimed_histories())
-def test_agrees_with_every_placement_on_many_seeds(recorded: History) -> None:
-    result = SequentialByIndex().check(Recording(recorded), Budget())
-    assert (result.verdict is Verdict.VALID) == brute_force(list(recorded.operations))
-
-
 @pytest.mark.heavy
-@settings(max_examples=1000)
-@given(claimed_histories())
+@given_examples(200, slow=100_000, recorded=claimed_histories())
 def test_agrees_with_every_placement(recorded: History) -> None:
     result = SequentialByIndex().check(Recording(recorded), Budget())
     assert (result.verdict is Verdict.VALID) == brute_force(list(recorded.operations))

@@ -12,6 +12,7 @@ from raftstorm.checkers.sequential.forced_order import ForcedOrder, UnwrittenVal
 from raftstorm.checkers.sequential.steps import steps
 from raftstorm.checkers.verdict import Verdict
 from tests.checkers.sequential.histories import Row, brute_force, history, small_histories
+from tests.sampling import given_examples
 
 VALID: dict[str, list[Row]] = {
     "nothing": [],
@@ -105,22 +106,13 @@ def test_repeated_values_are_unknown_not_guessed() -> None:
 
 
 @pytest.mark.heavy
-@settings(max_examples=600)
-@given(small_histories)
+@given_examples(150, slow=100_000, recorded=small_histories)
 def test_agrees_with_every_interleaving(recorded: History) -> None:
     result = SequentialByValue().check(Recording(recorded), Budget())
     expected = Verdict.VALID if brute_force(recorded.operations) else Verdict.INVALID
     assert result.verdict is expected
     if result.verdict is Verdict.INVALID and result.anomalies[0].kind != "invented-value":
         assert not brute_force(part(recorded, result.anomalies[0].operations))
-
-
-@pytest.mark.slow
-@settings(max_examples=100_000)
-@given(small_histories)
-def test_agrees_with_every_interleaving_on_many_seeds(recorded: History) -> None:
-    expected = Verdict.VALID if brute_force(recorded.operations) else Verdict.INVALID
-    assert SequentialByValue().check(Recording(recorded), Budget()).verdict is expected
 
 
 @pytest.mark.heavy

@@ -5,7 +5,6 @@ from __future__ import annotations
 import random
 
 import pytest
-from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.history import History
@@ -13,7 +12,8 @@ from raftstorm.checkers.transactions import ListAppend, RwRegister
 from raftstorm.checkers.verdict import Result
 from tests.checkers.transactions.serial_oracle import explained
 from tests.checkers.transactions.simulated_databases import LEVELS, Shape, shapes, simulate
-from tests.seeded_random import randoms
+from tests.sampling import sizes
+from tests.seeded_random import check_seeds
 
 pytestmark = pytest.mark.heavy
 
@@ -48,38 +48,13 @@ def assert_no_false_alarm(rng: random.Random, level: str, write: str) -> None:
 
 
 @pytest.mark.parametrize("write", WRITES)
-@given(rng=randoms)
-@settings(max_examples=60)
-def test_invalid_means_that_no_serial_order_explains_it(write: str, rng: random.Random) -> None:
-    sound(rng, write)
+@sizes("seeds", 60, slow=25_000)
+def test_invalid_means_that_no_serial_order_explains_it(seeds: int, write: str) -> None:
+    check_seeds(seeds, lambda rng: sound(rng, write))
 
 
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("level", LEVELS)
-@given(rng=randoms)
-@settings(max_examples=12)
-def test_correct_databases_pass_their_own_level(level: str, write: str, rng: random.Random) -> None:
-    assert_no_false_alarm(rng, level, write)
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("write", WRITES)
-def test_serial_orders_on_many_seeds(write: str) -> None:
-    for seed in range(25_000):
-        with_seed(seed, lambda rng: sound(rng, write))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("write", WRITES)
-@pytest.mark.parametrize("level", LEVELS)
-def test_databases_on_many_seeds(level: str, write: str) -> None:
-    for seed in range(5_000):
-        with_seed(seed, lambda rng: assert_no_false_alarm(rng, level, write))
-
-
-def with_seed(seed: int, check: object) -> None:
-    assert callable(check)
-    try:
-        check(random.Random(seed))
-    except AssertionError as error:
-        raise AssertionError(f"with seed {seed}: {error}") from error
+@sizes("seeds", 12, slow=5_000)
+def test_correct_databases_pass_their_own_level(seeds: int, level: str, write: str) -> None:
+    check_seeds(seeds, lambda rng: assert_no_false_alarm(rng, level, write))

@@ -25,6 +25,7 @@ from tests.checkers.transactions.histories import Txn, check_lists, check_regist
 from tests.checkers.transactions.simulated_databases import Shape, simulate
 from tests.checkers.transactions.test_levels import check, random_history
 from tests.command import command
+from tests.sampling import sizes
 
 CHECKS = {"w": check_registers, "append": check_lists}
 ATOMIC_LEVELS = [name for name in LEVELS if name != "monotonic-atomic-view"]
@@ -97,15 +98,9 @@ def compare(write: str, level: str, seeds: range) -> None:
 @pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
 @pytest.mark.parametrize("level", ATOMIC_LEVELS)
-def test_verdicts_equal_brute_force(write: str, level: str) -> None:
-    compare(write, level, range(40))
-
-
-@pytest.mark.slow
-@pytest.mark.parametrize("write", CHECKS)
-@pytest.mark.parametrize("level", ATOMIC_LEVELS)
-def test_verdicts_equal_brute_force_on_many_seeds(write: str, level: str) -> None:
-    compare(write, level, range(40, 700))
+@sizes("seeds", range(40), slow=range(40, 700))
+def test_verdicts_equal_brute_force(seeds: range, write: str, level: str) -> None:
+    compare(write, level, seeds)
 
 
 @pytest.mark.heavy

@@ -18,6 +18,7 @@ from tests.checkers.transactions.adya_oracle import LEVELS, possible, reads_of
 from tests.checkers.transactions.histories import Txn, history
 from tests.checkers.transactions.simulated_databases import LEVELS as DATABASES
 from tests.checkers.transactions.simulated_databases import Shape, simulate
+from tests.sampling import sizes
 
 pytestmark = pytest.mark.heavy
 
@@ -107,8 +108,8 @@ def test_the_operations_of_an_anomaly_prove_it(write: str) -> None:
     assert len(assert_self_contained(write, range(200))) > 5
 
 
-@pytest.mark.slow
 @pytest.mark.parametrize("write", WRITES)
 @pytest.mark.parametrize("check", [compared, assert_self_contained])
-def test_on_many_seeds(check: Callable[[str, range], object], write: str) -> None:
-    check(write, range(200, 10_000))
+@sizes("seeds", range(200, 210), slow=range(200, 10_000))
+def test_on_further_seeds(seeds: range, check: Callable[[str, range], object], write: str) -> None:
+    check(write, seeds)

@@ -13,6 +13,7 @@ import pytest
 from tests.command import command
 from tests.end_to_end.processes import DEADLINE_S
 from tests.harness.exploring.real_shrink import forgetful
+from tests.sampling import sizes
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 SYSTEM = ["--system=system.py", "--cluster=local", "--nodes=1", "--concurrency=2", "--nemesis=none"]
@@ -33,9 +34,11 @@ def test_a_script_is_executed_and_a_failed_command_is_not_a_pass(name: str) -> N
     assert "1 command failed. `verdict`: Unknown command" in done.stderr
 
 
-@pytest.mark.slow
-def test_the_export_of_a_script_finds_its_failure_again(name: str) -> None:
-    script = "wait until serving\npause n1 --for 1s\nwait until serving\ncompact leader level=1 --for 1s\n"
+@sizes("duration", "200ms", slow="1s")
+def test_the_export_of_a_script_finds_its_failure_again(duration: str, name: str) -> None:
+    script = (
+        f"wait until serving\npause n1 --for {duration}\nwait until serving\ncompact leader level=1 --for {duration}\n"
+    )
     assert live(name, script, "--param=bug=true").returncode == 1
     assert command("schedule", name, "--out=story.toml") == 0
     replay = shlex.split(Path("story.toml").read_text().splitlines()[1].removeprefix("# raftstorm"))

@@ -78,7 +78,6 @@ def test_all_capabilities_work_with_faulty_disks(on_site: Callable[[Check], None
     on_site(offers(load_backend("local").capabilities))
 
 
-@pytest.mark.slow
 @needs_faulty_disks
 def test_replacing_a_node_with_a_faulty_disk(on_site: Callable[[Check], None]) -> None:
     on_site(every_variant(VariantSubset(REPLACE, ("one",))))
@@ -321,7 +320,6 @@ async def disk_process_dies(site: Site) -> None:
             await doing
 
 
-@pytest.mark.slow
 @needs_faulty_disks
 def test_torn_entries_are_fetched_from_the_leader() -> None:
     with on_one_local({}, names=THREE) as do:

@@ -18,6 +18,7 @@ import pytest
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome, run_id
 from raftstorm.results.nightly.reader import read_entries
 from tests.command import command
+from tests.sampling import sizes
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 
@@ -104,9 +105,9 @@ def test_failure_is_stored_once_and_replays_from_the_artifact(capsys: pytest.Cap
     assert again["anomalies"][0]["text"] == failed[-1].failures[0].text
 
 
-@pytest.mark.slow
-def test_resume_after_kill_executes_every_run_once() -> None:
-    Path("night.toml").write_text(SIMULATED.format(name="quick", runs=8), "utf-8")
+@sizes("runs", 4, slow=8)
+def test_resume_after_kill_executes_every_run_once(runs: int) -> None:
+    Path("night.toml").write_text(SIMULATED.format(name="quick", runs=runs), "utf-8")
     process = subprocess.Popen([sys.executable, "-m", "raftstorm", "nightly", "night.toml"], stderr=subprocess.DEVNULL)
     while process.poll() is None and not (_lines() >= 2):
         time.sleep(0.02)
@@ -116,7 +117,7 @@ def test_resume_after_kill_executes_every_run_once() -> None:
     assert command("nightly", "night.toml", "--resume") == 0
     entries = journal()
     assert entries[: len(before)] == before
-    assert sorted(map(run_id, entries)) == [("quick", number) for number in range(8)]
+    assert sorted(map(run_id, entries)) == [("quick", number) for number in range(runs)]
 
 
 def _lines() -> int:

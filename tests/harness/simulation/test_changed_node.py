@@ -18,7 +18,7 @@ from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.simulation.simulate import simulate
 from tests.command import command
 from tests.harness.exploring.helpers import experiment
-from tests.sampling import slow_after
+from tests.sampling import sizes, slow_after
 
 pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
@@ -66,10 +66,10 @@ def test_the_same_node_from_a_folder_makes_the_same_run(absolute: bool) -> None:
     assert not list(folder.rglob("__pycache__"))
 
 
-@pytest.mark.slow
-def test_explore_finding_is_reproducible(capsys: pytest.CaptureFixture[str]) -> None:
+@sizes("jobs", 1, slow=2)
+def test_explore_finding_is_reproducible(jobs: int, capsys: pytest.CaptureFixture[str]) -> None:
     copied("mine", (LAX[0], re.escape(LAX[1]), LAX[2]), absolute=True)
-    search = ("--node-source", "mine", "--seed", "1", "--runs", "40", "--jobs", "2", "--name", "s", "--json")
+    search = ("--node-source", "mine", "--seed", "1", "--runs", "40", "--jobs", str(jobs), "--name", "s", "--json")
     assert command("explore", *search) == 1
     finding = _last_json(capsys)["findings"][0]
     assert "--node-source mine" in finding["command"]
@@ -90,7 +90,6 @@ def test_source_is_reloaded_for_each_run() -> None:
     assert command("run", *QUICK, "--node-source", "mine") == 3
 
 
-@pytest.mark.slow
 def test_copy_has_its_own_bug_catalogue(capsys: pytest.CaptureFixture[str]) -> None:
     copied("mine", ("bugs.py", '"forget-vote"', '"lose-vote"'))
     bug = ("--bug", "lose-vote")

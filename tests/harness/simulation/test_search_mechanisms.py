@@ -21,6 +21,7 @@ from raftstorm.node_image.raft.log import Log
 from raftstorm.node_image.raft.membership import Membership
 from raftstorm.node_image.raft.replication import Replication
 from tests.harness.simulation.triggers.helpers import plan, step, trigger
+from tests.sampling import sizes
 
 SEEDS = range(1, 4)
 
@@ -29,8 +30,8 @@ def finds_bug(plans: Iterable[Plan]) -> bool:
     return any(simulate(each).findings for each in plans)
 
 
-def random_faults(kinds: str, **options: Any) -> Iterable[Plan]:
-    return (plan(nemesis=kinds, nemesis_interval=1.0, seed=seed, **options) for seed in SEEDS)
+def random_faults(kinds: str, seeds: range, **options: Any) -> Iterable[Plan]:
+    return (plan(nemesis=kinds, nemesis_interval=1.0, seed=seed, **options) for seed in seeds)
 
 
 def random_chains(variant: str, **options: Any) -> Iterable[Plan]:
@@ -40,7 +41,10 @@ def random_chains(variant: str, **options: Any) -> Iterable[Plan]:
 
 
 @pytest.mark.heavy
-def test_event_triggers_find_a_snapshot_that_is_not_replaced_atomically(monkeypatch: pytest.MonkeyPatch) -> None:
+@sizes("seeds", SEEDS[:1], slow=SEEDS)
+def test_event_triggers_find_a_snapshot_that_is_not_replaced_atomically(
+    seeds: range, monkeypatch: pytest.MonkeyPatch
+) -> None:
     options = {"node_settings": "snapshot_every_entries=20,segment_bytes=200"}
     at_the_event = plan(trigger(step("save-snapshot", "kill"), at_s=2.0), **options)
     assert not finds_bug([at_the_event])
@@ -52,12 +56,14 @@ def test_event_triggers_find_a_snapshot_that_is_not_replaced_atomically(monkeypa
 
     monkeypatch.setattr(GroupCommit, "save", remove_then_save)
     assert finds_bug([at_the_event])
-    assert not finds_bug(random_faults("kill", **options))
+    assert not finds_bug(random_faults("kill", seeds, **options))
 
 
-@pytest.mark.slow
 @pytest.mark.heavy
-def test_replay_finds_a_follower_that_cannot_handle_very_old_appends(monkeypatch: pytest.MonkeyPatch) -> None:
+@sizes("seeds", SEEDS[:1], slow=SEEDS)
+def test_replay_finds_a_follower_that_cannot_handle_very_old_appends(
+    seeds: range, monkeypatch: pytest.MonkeyPatch
+) -> None:
     merge = Log.merge
 
     def merge_recent(self: Log, previous_index: int, previous_term: int, entries: Any) -> Any:
@@ -66,7 +72,7 @@ def test_replay_finds_a_follower_that_cannot_handle_very_old_appends(monkeypatch
 
     monkeypatch.setattr(Log, "merge", merge_recent)
     assert finds_bug(random_chains("replay", time_limit=8.0))
-    assert not finds_bug(random_faults("packets,pause", time_limit=8.0))
+    assert not finds_bug(random_faults("packets,pause", seeds, time_limit=8.0))
 
 
 @pytest.mark.heavy
@@ -124,9 +130,11 @@ def test_candidate_that_counts_its_votes_late(monkeypatch: pytest.MonkeyPatch) -
     assert any("but does not lead it" in finding.text for finding in simulate(plan(nemesis="none")).findings)
 
 
-@pytest.mark.slow
 @pytest.mark.heavy
-def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypatch: pytest.MonkeyPatch) -> None:
+@sizes("seeds", SEEDS[:1], slow=SEEDS)
+def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(
+    seeds: range, monkeypatch: pytest.MonkeyPatch
+) -> None:
     removes_leader = Membership.removes_leader.fget
 
     def is_no_member(self: Any) -> bool:
@@ -134,12 +142,14 @@ def test_careless_operator_finds_a_demoted_leader_that_stays_in_office(monkeypat
 
     monkeypatch.setattr(Membership, "removes_leader", property(is_no_member))
     assert finds_bug(random_chains("demote"))
-    assert not finds_bug(random_faults("membership"))
+    assert not finds_bug(random_faults("membership", seeds))
 
 
-@pytest.mark.slow
 @pytest.mark.heavy
-def test_replacement_within_a_term_finds_a_leader_that_remembers_the_old_log(monkeypatch: pytest.MonkeyPatch) -> None:
+@sizes("seeds", SEEDS[:1], slow=SEEDS)
+def test_replacement_within_a_term_finds_a_leader_that_remembers_the_old_log(
+    seeds: range, monkeypatch: pytest.MonkeyPatch
+) -> None:
     forget_removed, configuration_changed = Replication.forget_removed, Replication.configuration_changed
     forgotten: dict[Replication, dict[str, Any]] = {}
 
@@ -154,4 +164,4 @@ def test_replacement_within_a_term_finds_a_leader_that_remembers_the_old_log(mon
     monkeypatch.setattr(Replication, "forget_removed", remember)
     monkeypatch.setattr(Replication, "configuration_changed", recall)
     assert finds_bug(random_chains("replace"))
-    assert not finds_bug(random_faults("replace,membership"))
+    assert not finds_bug(random_faults("replace,membership", seeds))

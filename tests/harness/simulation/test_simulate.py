@@ -26,7 +26,7 @@ from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.driver.effects import Reply, Send
 from raftstorm.node_image.raft.messages import AppendEntries, Heartbeat, InstallSnapshot
 from tests.paths import ROOT
-from tests.sampling import slow_after
+from tests.sampling import sizes, slow_after
 
 pytestmark = pytest.mark.heavy
 
@@ -182,16 +182,17 @@ def test_a_workload_without_final_reads_is_not_blamed_for_it(workload: str) -> N
 # Determinism
 
 DIGEST = """
+import sys
 from raftstorm.harness.simulation.simulate import simulate
 from raftstorm.harness.run.config.loading import read_plan
 for seed in range(2):
-    print(simulate(read_plan({"cluster": "sim", "time-limit": 10.0, "rate": 60.0, "seed": seed})).digest)
+    print(simulate(read_plan({"cluster": "sim", "time-limit": float(sys.argv[1]), "rate": 60.0, "seed": seed})).digest)
 """
 
 
-def digests(python: str, **environment: str) -> list[str]:
+def digests(python: str, seconds: float, **environment: str) -> list[str]:
     done = subprocess.run(
-        [python, "-c", DIGEST],
+        [python, "-c", DIGEST, str(seconds)],
         env={**os.environ, "PYTHONPATH": str(ROOT), **environment},
         cwd=ROOT,
         capture_output=True,
@@ -203,25 +204,27 @@ def digests(python: str, **environment: str) -> list[str]:
 
 
 @cache
-def own_digests() -> list[str]:
-    return [simulate(read_plan(FEW | {"time-limit": 10.0, "seed": seed})).digest for seed in range(2)]
+def own_digests(seconds: float) -> list[str]:
+    return [simulate(read_plan(FEW | {"time-limit": seconds, "seed": seed})).digest for seed in range(2)]
 
 
-@pytest.mark.slow
-def test_the_seed_decides_everything() -> None:
-    first = own_digests()
-    assert own_digests.__wrapped__() == first
+@sizes("seconds", 3.0, slow=10.0)
+def test_the_seed_decides_everything(seconds: float) -> None:
+    first = own_digests(seconds)
+    assert own_digests.__wrapped__(seconds) == first
     assert first[0] != first[1]
 
 
-def test_determinism_across_hash_seeds() -> None:
+@sizes("seconds", 3.0, slow=10.0)
+def test_determinism_across_hash_seeds(seconds: float) -> None:
     """This process has a random hash seed, unless the environment sets one."""
     other = "2" if os.environ.get("PYTHONHASHSEED") == "1" else "1"
-    assert digests(sys.executable, PYTHONHASHSEED=other) == own_digests()
+    assert digests(sys.executable, seconds, PYTHONHASHSEED=other) == own_digests(seconds)
 
 
 @pytest.mark.parametrize("version", ["3.11", "3.12", "3.13"])
-def test_determinism_across_python_versions(version: str) -> None:
+@sizes("seconds", 3.0, slow=10.0)
+def test_determinism_across_python_versions(seconds: float, version: str) -> None:
     """RAFTSTORM_PYTHONS: folders of interpreters that have what raftstorm needs, separated as in PATH."""
     if sys.version_info[:2] == tuple(map(int, version.split("."))):
         pytest.skip("it is this one")
@@ -232,10 +235,10 @@ def test_determinism_across_python_versions(version: str) -> None:
     needs = subprocess.run([python, "-c", "import click, msgpack, msgspec, numpy, rich"], capture_output=True)
     if needs.returncode:
         pytest.skip(f"python{version} has not what raftstorm needs")
-    assert digests(python) == own_digests()
+    assert digests(python, seconds) == own_digests(seconds)
 
 
-@pytest.mark.slow
-def test_other_options_are_another_run() -> None:
+@sizes("seconds", 3.0, slow=10.0)
+def test_other_options_are_another_run(seconds: float) -> None:
     """The digest covers the run's behaviour, not its seed."""
-    assert simulate(read_plan(FEW | {"time-limit": 10.0, "seed": 0, "rate": 61.0})).digest != own_digests()[0]
+    assert simulate(read_plan(FEW | {"time-limit": seconds, "seed": 0, "rate": 61.0})).digest != own_digests(seconds)[0]

@@ -20,6 +20,10 @@ def fuzz(size: int, seed: int, steps: int = 4000, **options: Any) -> FuzzedClust
     return cluster
 
 
+def one_short_and_many_long_runs(seeds: range) -> list[Any]:
+    return [(seeds[0], 1000), *(pytest.param(seed, 8000, marks=pytest.mark.slow) for seed in seeds)]
+
+
 @pytest.mark.parametrize("seed", slow_after(3, range(8)))
 def test_safety_under_faults_and_liveness_afterwards(seed: int) -> None:
     cluster = fuzz(3 + seed % 3, seed)
@@ -41,16 +45,14 @@ def test_fuzzer_transfers_leadership() -> None:
     assert fuzz(4, 107, 1500, changes=True).transfers_begun > 0
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(2000, 2060))
-def test_safety_during_membership_changes_for_many_seeds(seed: int) -> None:
-    fuzz(3 + seed % 5, seed, 8000, changes=True).check_liveness()
+@pytest.mark.parametrize(("seed", "steps"), one_short_and_many_long_runs(range(2000, 2060)))
+def test_safety_during_membership_changes_for_many_seeds(seed: int, steps: int) -> None:
+    fuzz(3 + seed % 5, seed, steps, changes=True).check_liveness()
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("seed", range(1000, 1040))
-def test_safety_for_many_seeds(seed: int) -> None:
-    fuzz(2 + seed % 4, seed, 8000).check_liveness()
+@pytest.mark.parametrize(("seed", "steps"), one_short_and_many_long_runs(range(1000, 1040)))
+def test_safety_for_many_seeds(seed: int, steps: int) -> None:
+    fuzz(2 + seed % 4, seed, steps).check_liveness()
 
 
 def test_same_seed_gives_same_messages() -> None:

@@ -15,8 +15,10 @@ from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.raft import Entry, HardState
 from raftstorm.node_image.storage import Storage
 from tests.node_image.sim.run import Summary, run
+from tests.sampling import slow_after
 
 DEFAULT_SEEDS = range(30)
+FURTHER_SEEDS = slow_after(1, [range(1000, 1001), *(range(first, first + 50) for first in range(1000, 2000, 50))])
 once = cache(run)
 
 
@@ -26,10 +28,10 @@ def test_guarantees_hold(seed: int) -> None:
     assert once(seed).operations > 0
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("first", range(1000, 2000, 50))
-def test_guarantees_hold_for_many_seeds(first: int) -> None:
-    for seed in range(first, first + 50):
+@pytest.mark.heavy
+@pytest.mark.parametrize("seeds", FURTHER_SEEDS, ids=str)
+def test_guarantees_hold_for_many_seeds(seeds: range) -> None:
+    for seed in seeds:
         run(seed)
 
 
@@ -49,10 +51,10 @@ def test_runs_cover_changes_and_transfers() -> None:
     assert sum(summary.transfers for summary in summaries) > 1
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("first", range(1000, 2000, 50))
-def test_guarantees_hold_during_membership_changes_for_many_seeds(first: int) -> None:
-    for seed in range(first, first + 50):
+@pytest.mark.heavy
+@pytest.mark.parametrize("seeds", FURTHER_SEEDS, ids=str)
+def test_guarantees_hold_during_membership_changes_for_many_seeds(seeds: range) -> None:
+    for seed in seeds:
         run(seed, changes=True)
 
 

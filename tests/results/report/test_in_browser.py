@@ -14,6 +14,7 @@ from raftstorm.results.views.report import render
 from tests.browser import opened
 from tests.results.fake_runs import NODES, make, write_hostile
 from tests.results.report.fake_messages import write_messages
+from tests.sampling import sizes
 
 
 def small(path: Path) -> Path:
@@ -117,11 +118,12 @@ def test_keys_move_the_timeline(report: str, page: Page) -> None:
     assert shown_s(page) == everything
 
 
-@pytest.mark.slow
-def test_a_hundred_thousand_operations(tmp_path: Path, page: Page) -> None:
-    folder = make(tmp_path / "run", operations=100_000, seconds=300, concurrency=20, stale=True)
+@pytest.mark.heavy
+@sizes("operations", 2_000, slow=100_000)
+def test_a_long_history_can_be_searched(operations: int, tmp_path: Path, page: Page) -> None:
+    folder = make(tmp_path / "run", operations=operations, seconds=300, concurrency=20, stale=True)
     page.goto(render(folder).as_uri())
-    assert page.evaluate("Explorer.history.count") == 100_003
+    assert page.evaluate("Explorer.history.count") == operations + 3
     page.fill("#search", "r0 100041")
     page.get_by_text("2 found").wait_for()
 

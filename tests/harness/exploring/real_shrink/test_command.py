@@ -1,4 +1,4 @@
-"""`raftstorm shrink` on runs of real backends. Except in the slow test, a fake records what a cluster would do."""
+"""`raftstorm shrink` on runs of real backends. In most tests, a fake records what a cluster would do."""
 
 from __future__ import annotations
 
@@ -372,7 +372,6 @@ def test_pytest_shows_the_summary_of_a_failing_run_instead_of_its_log():
     assert ("Report: results/runs/it/report.html" in output, "Captured log" in output) == (True, False), output
 
 
-@pytest.mark.slow
 @pytest.mark.processes
 def test_a_long_trial_ends_once_it_has_failed(monkeypatch):
     monkeypatch.setattr(os, "setpgid", lambda *_: None)

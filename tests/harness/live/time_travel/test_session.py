@@ -173,7 +173,6 @@ def test_ctrl_c_is_handled_although_it_does_not_interrupt_the_wait_for_input() -
     client.request.assert_called_with(["stop"], None)
 
 
-@pytest.mark.slow
 @pytest.mark.processes
 def test_ctrl_c_interrupts_a_long_advance(tmp_path: Path) -> None:
     started = [sys.executable, "-m", "raftstorm", "live", *SMALL, "--name", "it", "--results", str(tmp_path)]
@@ -208,7 +207,6 @@ def test_another_client_can_stop_the_run(tmp_path: Path, capsys: pytest.CaptureF
         assert "Report: " in process.stdout.read()
 
 
-@pytest.mark.slow
 @pytest.mark.processes
 def test_a_killed_run_leaves_no_process_and_reopens(tmp_path: Path) -> None:
     options = {"cluster": "sim", "steered": True, "results": str(tmp_path), "rate": 60}

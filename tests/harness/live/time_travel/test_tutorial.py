@@ -69,7 +69,6 @@ async def type_tutorial(folder: Path, page: str) -> None:
             screen.picture(command.split()[0])
 
 
-@pytest.mark.slow
 def test_typing_the_tutorial_ends_in_a_valid_run(tmp_path: Path) -> None:
     page = PAGE.read_text()
     options = page.partition(SESSION)[2].partition("\n")[0].split()

@@ -18,6 +18,7 @@ from raftstorm.harness.run.checking.recorded_system import RecordedSystem
 from raftstorm.harness.run.checking.stored_run import run_checkers
 from raftstorm.harness.run.config.experiment import Experiment
 from tests.checkers.invariants.histories import Completion, call, completed, history, ok
+from tests.sampling import sizes
 from tests.workloads.runs import Run
 from tests.workloads.test_objects import MUTEX, WRONG
 
@@ -59,10 +60,11 @@ def test_any_system(name, seed, tmp_path):
     assert file_verdict(tmp_path / "history.jsonl", guarantees) == verdict
 
 
-@pytest.mark.slow
+@pytest.mark.heavy
 @pytest.mark.parametrize("name", ["queue", "leases", "follower-reads"])
-def test_stored_simulations(name, tmp_path):
-    folder = raftstorm.run(cluster="sim", workload=[name], seed=1, time_limit=5, rate=50, results=str(tmp_path))
+@sizes("seconds", 1, slow=5)
+def test_stored_simulations(seconds, name, tmp_path):
+    folder = raftstorm.run(cluster="sim", workload=[name], seed=1, time_limit=seconds, rate=50, results=str(tmp_path))
     assert file_verdict(folder.history_path, "exactly-once,strict-serializable") == folder.verdict()["verdict"]
 
 

@@ -104,7 +104,6 @@ def test_explore(mode: str, code: int) -> None:
     assert command("explore", "--node-command", adapter(mode), *SMALL, "--runs", "2", "--jobs", "2") == code
 
 
-@pytest.mark.slow
 def test_nightly_resolves_the_command_against_its_file() -> None:
     Path("ci").mkdir()
     Path("ci/adapter.sh").write_text(f"exec {adapter('panic')}")

@@ -17,6 +17,7 @@ from tests.command import command
 from tests.harness.simulation.clusters import follower, lead, pass_time, started
 from tests.harness.simulation.test_progress_check import ask
 from tests.paths import ROOT
+from tests.sampling import slow_after
 
 pytestmark = [pytest.mark.processes, pytest.mark.usefixtures("in_tmp_path")]
 ADAPTERS = ROOT / "docs/examples/adapters"
@@ -57,7 +58,6 @@ def build_etcd_adapter(old: str = "", new: str = "") -> str:
     return "./adapter"
 
 
-@pytest.mark.slow
 def test_etcd_raft_conforms() -> None:
     assert command("doctor", "--node-command", build_etcd_adapter()) == 0
 
@@ -86,7 +86,6 @@ def test_learner_that_caught_up_after_an_abandoned_change_is_promoted_in_an_idle
         assert leader.raft.configuration.voters == set(cluster.names)
 
 
-@pytest.mark.slow
 def test_replayed_messages_expose_the_stale_read_index_of_etcd_raft() -> None:
     schedule = (ROOT / "docs/internals/findings/stale-read-index.toml").read_text()
     options = ("--node-command", build_etcd_adapter(), "--nodes", "3", "--workload", "register", "--rate", "40")
@@ -141,9 +140,9 @@ def test_cowsql_conforms_and_shows_the_documented_findings() -> None:
         assert json.loads(Path("results/runs", name, "verdict.json").read_text())["cause"]["rule"] == rule
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize(("old", "new", "rule"), BUGS.values(), ids=BUGS)
-def test_planted_bug_is_found_shrunk_and_explained(old: str, new: str, rule: str) -> None:
+@pytest.mark.parametrize("bug", slow_after(5, BUGS))
+def test_planted_bug_is_found_shrunk_and_explained(bug: str) -> None:
+    old, new, rule = BUGS[bug]
     options = ("--nodes", "3", "--nemesis", "kill", "--nemesis-interval", "1", "--time-limit", "4", "--rate", "20")
     adapter = ("--node-command", build_etcd_adapter(old, new))
     assert command("run", *adapter, *options, "--seed", "1", "--name", "r") == 1
