@@ -184,6 +184,7 @@ def test_names_are_compared_only_by_their_owners(rule):
     assert not violations, "\n".join(violations)
 
 
+@pytest.mark.heavy
 def test_the_scan_sees_the_table_for_old_histories():
     assert {"kill", "partition"} <= {name for _, name in compared_in_sources()["checkers/fault_effects.py"]}
 

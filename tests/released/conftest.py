@@ -32,6 +32,15 @@ def releases_with(path: str, *, costly: bool = False) -> pytest.MarkDecorator:
     return pytest.mark.parametrize("stored", cases, indirect=True, ids=lambda release: release.name)
 
 
+oldest_and_newest_by_default = pytest.mark.parametrize(
+    "stored",
+    slow_after(2, [COMPLETE_RELEASES[-1], *COMPLETE_RELEASES[:-1]]),
+    indirect=True,
+    ids=lambda release: release.name,
+)
+"""Makes a test slow for the complete releases between those two."""
+
+
 @pytest.fixture(params=COMPLETE_RELEASES, ids=lambda release: release.name)
 def stored(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     folder = tmp_path / "stored"

@@ -97,7 +97,7 @@ def test_json_fields(stored: Path, command: str, fields: list[str]) -> None:
 @pytest.mark.parametrize(
     ("command", "digest"),
     [
-        pytest.param(command, digest, id=command.split()[4], marks=[pytest.mark.slow] * (int(command.split()[4]) > 5))
+        pytest.param(command, digest, id=command.split()[4], marks=[pytest.mark.slow] * (int(command.split()[4]) > 2))
         for command, digest in dict.fromkeys(
             pair for interface in INTERFACES.values() for pair in interface.get("histories", {}).items()
         )

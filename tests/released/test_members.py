@@ -13,7 +13,7 @@ from typing import Any
 import pytest
 
 from tests.command import command
-from tests.released.conftest import releases_with
+from tests.released.conftest import oldest_and_newest_by_default, releases_with
 
 RESULTS = ("--results", "runs")
 NEW = {"of a later version": [{"a": None}]}
@@ -65,6 +65,7 @@ def check(capsys: pytest.CaptureFixture[str], name: str = "valid") -> tuple[int,
 
 @pytest.mark.heavy
 @pytest.mark.parametrize(("name", "code"), [("valid", 0), ("invalid", 1), ("local", 0)])
+@oldest_and_newest_by_default
 def test_unknown_members_change_no_verdict(
     stored: Path, name: str, code: int, capsys: pytest.CaptureFixture[str]
 ) -> None:
@@ -95,6 +96,7 @@ def test_a_run_json_with_fewer_members(stored: Path, capsys: pytest.CaptureFixtu
 
 
 @pytest.mark.heavy
+@oldest_and_newest_by_default
 def test_a_simulation_with_fewer_members(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     path = stored / "runs" / "invalid" / "run.json"
     original = path.read_text()

@@ -14,7 +14,7 @@ from raftstorm.harness.run.config.loading import load_file, read_plan
 from raftstorm.results.nightly.comparison import compare_results
 from raftstorm.results.nightly.reader import read_result
 from tests.command import command
-from tests.released.conftest import releases_with
+from tests.released.conftest import oldest_and_newest_by_default, releases_with
 
 HUNT = ("bugs", "hunt", "forget-vote", "--runs-per-bug", "2", "--minutes-per-bug", "1", "--jobs", "1")
 
@@ -32,6 +32,7 @@ def test_a_hunt_of_another_version_resumes(stored: Path) -> None:
 
 
 @pytest.mark.heavy
+@oldest_and_newest_by_default
 def test_a_hunt_keeps_the_workloads_that_it_had(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """A hunt over all workloads does not pick up workloads that were added later."""
     change_first(stored / "hunt.jsonl", options=json.loads(first_line(stored))["options"] | {"workload": ["set"]})
@@ -59,6 +60,7 @@ def test_a_newer_format_is_refused(stored: Path, capsys: pytest.CaptureFixture[s
 
 
 @pytest.mark.heavy
+@releases_with("runs/valid", costly=True)
 def test_a_new_search_records_its_format(stored: Path) -> None:
     assert command("explore", "--runs", "1", "--jobs", "1", "--time-limit", "2", "--name", "new") in (0, 2)
     assert json.loads(Path("results/explore/new/explore.json").read_text())["format"] == 2

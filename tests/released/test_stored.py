@@ -27,7 +27,7 @@ from raftstorm.results.comments import read_comments
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.shell.test_server_scripts import free_port
-from tests.released.conftest import releases_with
+from tests.released.conftest import oldest_and_newest_by_default, releases_with
 from tests.released.describe import field_paths
 
 RUNS = {"valid": 0, "invalid": 1, "local": 0}
@@ -70,12 +70,14 @@ def test_runs_are_listed_shown_exported_and_written_as_schedules(
 
 
 @pytest.mark.heavy
+@oldest_and_newest_by_default
 def test_a_schedule_is_played(stored: Path) -> None:
     options = ["--schedule", "schedule.toml", "--workload", "register", "--nodes", "3", "--time-limit", "7"]
     assert command("run", "--cluster", "sim", "--seed", "1", "--name", "again", *options) == 0
 
 
 @pytest.mark.heavy
+@oldest_and_newest_by_default
 def test_searches_and_hunts_resume(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert command("explore", "--resume", "search", "--runs", "1", "--jobs", "1", "--json") == 0
     capsys.readouterr()

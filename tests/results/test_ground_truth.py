@@ -31,7 +31,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.views.headline import anomaly_title
-from tests.sampling import slow_after
+from tests.sampling import sizes
 
 pytestmark = pytest.mark.heavy
 
@@ -233,8 +233,8 @@ def check_losses(run):
             yield "returned element" if returned else "lost element"
 
 
-def checked_facts(scenario, seed, *, indexes):
-    run = Run(SCENARIOS[scenario], seed, indexes=indexes)
+def checked_facts(scenario, seed, *, indexes, **options):
+    run = Run(SCENARIOS[scenario] | options, seed, indexes=indexes)
     facts = Counter([*check_summary(run), *check_losses(run)])
     for cause in run.verdict.causes:
         assert "the analysis failed" not in cause.text
@@ -257,8 +257,10 @@ def checked_facts(scenario, seed, *, indexes):
     return facts
 
 
-def test_claims_agree_with_the_simulator():
-    facts = checked_facts("stale reads", 1, indexes=False) + checked_facts("early response", 1, indexes=True)
+@sizes("rate", 20, slow=60)
+def test_claims_agree_with_the_simulator(rate):
+    facts = checked_facts("stale reads", 1, indexes=False, rate=rate)
+    facts += checked_facts("early response", 1, indexes=True, rate=rate)
     assert {"operation", "leader", "cut-off", "fault", "no-fault", "stale-reads", "failover", "gap"} <= {*facts}
     assert facts["account"]
 
@@ -273,8 +275,9 @@ def test_a_hypothesis_names_what_the_deliberate_bug_did(scenario, seed, hypothes
     assert bool(facts["lost element"]) == (hypothesis is None)
 
 
-def test_an_element_that_a_stale_read_misses_is_not_called_lost():
-    facts = checked_facts("stale sets", 1, indexes=False)
+@sizes("rate", 20, slow=60)
+def test_an_element_that_a_stale_read_misses_is_not_called_lost(rate):
+    facts = checked_facts("stale sets", 1, indexes=False, rate=rate)
     assert facts["returned element"]
 
 
@@ -306,9 +309,12 @@ def dense_schedule(guilty, position):
         ("no sync", ("kill", {"nodes": ["n1", "n2", "n3", "n4", "n5"]}), 45),
     ],
 )
-def test_of_many_faults_the_guilty_one_comes_first_and_no_later_one_is_listed(scenario, guilty, position, tmp_path):
+@sizes("rate", 15, slow=60)
+def test_of_many_faults_the_guilty_one_comes_first_and_no_later_one_is_listed(
+    rate, scenario, guilty, position, tmp_path
+):
     (path := tmp_path / "schedule.toml").write_text(dense_schedule(guilty, position))
-    options = {"schedule": str(path), "nemesis": "none", "nemesis-interval": None}
+    options = {"schedule": str(path), "nemesis": "none", "nemesis-interval": None, "rate": rate}
     run = Run(SCENARIOS[scenario] | options, 1, indexes=False)
     assert sum(fault.effective for fault in run.model.faults) > 50
     cause = run.verdict.cause
@@ -316,7 +322,12 @@ def test_of_many_faults_the_guilty_one_comes_first_and_no_later_one_is_listed(sc
     assert max(int(event.fault[1:]) for event in cause.events if event.fault) == position, cause.events
 
 
-@pytest.mark.parametrize("scenario", slow_after(1, SCENARIOS))
-@pytest.mark.parametrize("seed", slow_after(1, range(2, 12)))
-def test_claims_agree_with_the_simulator_for_many_seeds(scenario, seed):
-    checked_facts(scenario, seed, indexes=bool(seed % 2))
+@pytest.mark.parametrize(
+    ("scenario", "seed", "options"),
+    [
+        ("restarts", 2, {"rate": 15}),
+        *(pytest.param(name, seed, {}, marks=pytest.mark.slow) for name in SCENARIOS for seed in range(2, 12)),
+    ],
+)
+def test_claims_agree_with_the_simulator_for_many_seeds(scenario, seed, options):
+    checked_facts(scenario, seed, indexes=bool(seed % 2), **options)

@@ -25,7 +25,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.sequential.steps import INITIAL, steps
 from tests.checkers.consistency.brute_force import BruteForce
 from tests.checkers.consistency.histories import random_history
-from tests.sampling import sizes
+from tests.sampling import given_examples, sizes
 from tests.seeded_random import check_seeds, randoms
 
 pytestmark = pytest.mark.heavy
@@ -70,8 +70,7 @@ def test_agrees_with_the_definitions(seeds: int, shape: dict[str, Any]) -> None:
 
 
 @shapes
-@settings(max_examples=60)
-@given(rng=randoms)
+@given_examples(20, slow=60, rng=randoms)
 def test_levels_nest(shape: dict[str, Any], rng: random.Random) -> None:
     """Each level implies the weaker ones, even when they are decided independently."""
     history, restarts = with_nodes(random_history(rng, **shape), rng)
@@ -120,8 +119,7 @@ def _events(operation: Operation) -> list[int]:
 
 
 @shapes
-@settings(max_examples=40)
-@given(rng=randoms)
+@given_examples(20, slow=40, rng=randoms)
 def test_irrelevant_changes_preserve_the_grade(shape: dict[str, Any], rng: random.Random) -> None:
     history, restarts = with_nodes(random_history(rng, **shape), rng)
     expected = _holds(history, restarts)
@@ -131,8 +129,7 @@ def test_irrelevant_changes_preserve_the_grade(shape: dict[str, Any], rng: rando
 
 
 @shapes
-@settings(max_examples=40)
-@given(rng=randoms)
+@given_examples(20, slow=40, rng=randoms)
 def test_removing_reads_never_lowers_the_grade(shape: dict[str, Any], rng: random.Random) -> None:
     history, restarts = with_nodes(random_history(rng, **shape), rng)
     reads = [op for op in history.operations if op.f == "read"]

@@ -109,7 +109,7 @@ def verdict(text):
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("count", [600, pytest.param(20_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [200, pytest.param(20_000, marks=pytest.mark.slow)])
 def test_a_disguise_never_reverses_the_verdict(count):
     rng, seen = random.Random(34), Counter()
     for _ in range(count):

@@ -14,7 +14,7 @@ from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
 from raftstorm.checkers.operations.interleaving import Interval, interleave
 from tests.checkers.formats.writers import WRITERS, Call, edn_maps
-from tests.sampling import slow_after
+from tests.sampling import sizes, slow_after
 
 
 def random_step(rng: random.Random, model: str, number: int) -> tuple[str, Any, Any]:
@@ -49,10 +49,11 @@ def random_history(rng: random.Random, model: str) -> list[Call]:
 @pytest.mark.parametrize(
     "model", slow_after(3, ["cas-register", "set", "list-append", "kv", "counter", "fifo-queue", "rw-register"])
 )
-def test_every_format_gives_the_same_verdict(model: str) -> None:
+@sizes("histories", 12, slow=30)
+def test_every_format_gives_the_same_verdict(histories: int, model: str) -> None:
     rng, seen = random.Random(model), Counter[str]()
     meanings = [None, False] + [True] * (model in ("cas-register", "kv", "counter", "set"))
-    for _ in range(30):
+    for _ in range(histories):
         calls = random_history(rng, model)
         files = {name: write(calls).encode() for name, write in WRITERS.items()}
         expected = {nil: check_bytes(files["raftstorm"], model, ignore_nil_reads=nil).verdict for nil in meanings}
@@ -95,7 +96,8 @@ ODD_EDN = (
 
 
 @pytest.mark.heavy
-def test_transcoded_edn_equals_parsed_edn(monkeypatch: pytest.MonkeyPatch) -> None:
+@sizes("files", 150, slow=600)
+def test_transcoded_edn_equals_parsed_edn(files: int, monkeypatch: pytest.MonkeyPatch) -> None:
     def events(data: bytes, threshold: int) -> str:
         monkeypatch.setattr(edn_records, "MIN_TRANSCODED_BYTES", threshold)
         try:
@@ -105,7 +107,7 @@ def test_transcoded_edn_equals_parsed_edn(monkeypatch: pytest.MonkeyPatch) -> No
         return repr(([(history.line_of(each.index), each) for each in history.events], history.ambiguous_nil))
 
     rng, transcoded = random.Random(1), 0
-    for _ in range(600):
+    for _ in range(files):
         lines = edn_maps(random_history(rng, "cas-register"), pairs=rng.random() < 0.5).splitlines()
         odd = rng.choice([" ", ""]).join(rng.choices(ODD_EDN, k=rng.randint(1, 2)))
         lines.insert(2, f"{{:process :nemesis :type :info :f :x :value [{odd}] {lines[1][lines[1].index(':time') :]}")
@@ -113,4 +115,4 @@ def test_transcoded_edn_equals_parsed_edn(monkeypatch: pytest.MonkeyPatch) -> No
         data = rng.choice([text, f"{text}\r\n", f"[{text}]\n"]).encode()
         assert events(data, 1 << 30) == events(data, 0), data
         transcoded += edn_records.transcode_large(data) is not None
-    assert transcoded > 300
+    assert transcoded > files / 2

@@ -72,7 +72,7 @@ def trial(seed):
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("count", [150, pytest.param(3_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [30, pytest.param(3_000, marks=pytest.mark.slow)])
 def test_no_name_or_polarity_reverses_the_verdict(count):
     seen = Counter()
     for seed in range(count):

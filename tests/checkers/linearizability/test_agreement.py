@@ -8,7 +8,6 @@ from typing import Any
 
 import msgspec
 import pytest
-from hypothesis import given, settings
 
 from raftstorm.checkers.checker import Budget
 from raftstorm.checkers.counterexample import Linearizable, Outcome
@@ -36,7 +35,7 @@ from raftstorm.old_names.validators.register_counterexample import core_flaw
 from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.brute_force import linearizable
 from tests.checkers.linearizability.histories import Shape, Simulation
-from tests.sampling import sizes
+from tests.sampling import given_examples, sizes
 from tests.seeded_random import check_seeds, randoms
 
 pytestmark = pytest.mark.heavy
@@ -147,8 +146,7 @@ def possible_values(found: Sequence[Action]) -> list[Value]:
 
 
 @shapes
-@given(rng=randoms)
-@settings(max_examples=40)
+@given_examples(15, slow=40, rng=randoms)
 def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Random) -> None:
     """Later completions, unknown outcomes and fewer reads keep a history valid. Renaming values changes nothing."""
     operations = Simulation(rng, shape).run().operations
@@ -163,8 +161,7 @@ def test_irrelevant_changes_preserve_the_verdict(shape: Shape, rng: random.Rando
 
 
 @shapes
-@given(rng=randoms)
-@settings(max_examples=25)
+@given_examples(10, slow=25, rng=randoms)
 def test_irrelevant_operations_are_ignored(shape: Shape, rng: random.Random) -> None:
     """Failed operations, timestamps and process numbers affect neither the verdict nor the counterexample."""
     operations = Simulation(rng, shape).run().operations

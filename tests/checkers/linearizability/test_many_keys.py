@@ -20,6 +20,7 @@ from raftstorm.checkers.operations.operation_columns import Operations
 from raftstorm.checkers.operations.per_key import by_key, merge_key_results
 from raftstorm.old_names.validators.register_witness import flaw
 from tests.checkers.linearizability.histories import Shape, Simulation
+from tests.sampling import slow_after
 
 SHAPES = [
     Shape(),
@@ -60,7 +61,7 @@ def one_by_one(events: Sequence[Event], initial: Any) -> Any:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", range(120))
+@pytest.mark.parametrize("seed", slow_after(30, range(120)))
 def test_batched_and_separate_checks_agree(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     rng = random.Random(seed)
     monkeypatch.setattr(many_keys, "BATCH_SIZE", rng.choice([5, 50, 10_000]))

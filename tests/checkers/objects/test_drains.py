@@ -55,7 +55,7 @@ def simulate(seed: int, model: str, size: int, *, repeats: bool = False, faults:
 @pytest.mark.heavy
 @queues
 @pytest.mark.parametrize("repeats", [False, True])
-@pytest.mark.parametrize("seeds", [100, pytest.param(1_500, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("seeds", [30, pytest.param(1_500, marks=pytest.mark.slow)])
 def test_algorithms_agree_with_brute_force(model: str, repeats: bool, seeds: int) -> None:
     histories = (simulate(seed, model, 8, repeats=repeats, faults=0.25) for seed in range(seeds))
     valid = sum(compare_operations(operations, Shape(model, wrong=0.25)) for operations in histories)

@@ -98,17 +98,18 @@ def compare(write: str, level: str, seeds: range) -> None:
 @pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
 @pytest.mark.parametrize("level", ATOMIC_LEVELS)
-@sizes("seeds", range(40), slow=range(40, 700))
+@sizes("seeds", range(20), slow=range(20, 700))
 def test_verdicts_equal_brute_force(seeds: range, write: str, level: str) -> None:
     compare(write, level, seeds)
 
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
-def test_proven_verdicts_equal_adyas_definitions(write: str) -> None:
+@sizes("seeds", 30, slow=120)
+def test_proven_verdicts_equal_adyas_definitions(seeds: int, write: str) -> None:
     """Covers read committed, and histories with failed transactions and corrupted reads."""
     verdicts = Counter[Verdict]()
-    for seed in range(120):
+    for seed in range(seeds):
         recorded = random_history(seed, write)
         allowed = possible(recorded.operations)
         for level in ("read-committed", "strong-read-committed", "snapshot-isolation", "serializable"):
@@ -116,15 +117,18 @@ def test_proven_verdicts_equal_adyas_definitions(write: str) -> None:
             assert result.verdict is (Verdict.VALID if level in allowed else Verdict.INVALID), (seed, level)
             assert result.details["proven"]
             verdicts[result.verdict] += 1
-    assert min(verdicts[Verdict.VALID], verdicts[Verdict.INVALID]) > 40
+    assert min(verdicts[Verdict.VALID], verdicts[Verdict.INVALID]) > seeds / 3
 
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("level", [name for name, level in LEVELS.items() if not level.polynomial])
-def test_search_with_and_without_inference_equals_brute_force(level: str, monkeypatch: pytest.MonkeyPatch) -> None:
+@sizes("seeds", 40, slow=120)
+def test_search_with_and_without_inference_equals_brute_force(
+    seeds: int, level: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Bypasses the dependency graph, which would otherwise catch most violations first."""
     monkeypatch.setattr(decide, "STEPS_PER_NODE", 0)
-    for seed in range(120):
+    for seed in range(seeds):
         operations = history(generate(seed, "w")).operations
         problem, expected = build_problem(Registers(tabulate(operations, "w"))), satisfies(operations, level)
         assert (Search(problem, LEVELS[level]).run(StepLimit(10**6, Budget())) is None) == expected, seed

@@ -27,6 +27,7 @@ from raftstorm.checkers.transactions.transaction_table import OK, tabulate
 from raftstorm.checkers.verdict import Result, Verdict
 from tests.checkers.transactions.histories import check_lists, check_registers, history, parse
 from tests.checkers.transactions.simulated_databases import LEVELS, Shape, simulate
+from tests.sampling import given_examples, sizes
 from tests.seeded_random import randoms
 
 
@@ -45,8 +46,9 @@ def summary(result: Result) -> tuple[Any, ...]:
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("write", ["append", "w"])
-def test_compiled_and_interpreted_loops_agree(write: str, monkeypatch: pytest.MonkeyPatch) -> None:
-    recorded = [random_history(random.Random(seed), write, txns=30) for seed in range(25)]
+@sizes("seeds", 8, slow=25)
+def test_compiled_and_interpreted_loops_agree(seeds: int, write: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    recorded = [random_history(random.Random(seed), write, txns=30) for seed in range(seeds)]
     written = [summary(check(each, write)) for each in recorded]
     for module in (cycles, list_version_order, register_version_order):
         monkeypatch.setattr(module, "LONG", -1)
@@ -165,8 +167,7 @@ def other_processes(recorded: History, rng: random.Random) -> History:
 @pytest.mark.heavy
 @pytest.mark.parametrize("write", ["append", "w"])
 @pytest.mark.parametrize("change", [dropped, renamed, shifted, other_processes])
-@given(rng=randoms)
-@settings(max_examples=10)
+@given_examples(4, slow=10, rng=randoms)
 def test_irrelevant_changes_preserve_the_verdict(
     change: Callable[[History, random.Random], History], write: str, rng: random.Random
 ) -> None:

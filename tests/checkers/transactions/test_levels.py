@@ -65,9 +65,10 @@ def compared(write: str, seeds: range) -> tuple[Counter[str], Counter[str]]:
 
 
 @pytest.mark.parametrize("write", WRITES)
-def test_levels_agree_with_brute_force(write: str) -> None:
-    broken, missed = compared(write, range(200))
-    assert broken["strict-serializable"] > 20
+@sizes("seeds", 60, slow=200)
+def test_levels_agree_with_brute_force(seeds: int, write: str) -> None:
+    broken, missed = compared(write, range(seeds))
+    assert broken["strict-serializable"] > seeds / 10
     assert missed["strict-serializable"] == missed["serializable"] == missed["snapshot-isolation"] == 0
 
 
@@ -104,8 +105,9 @@ def assert_self_contained(write: str, seeds: range) -> Counter[str]:
 
 
 @pytest.mark.parametrize("write", WRITES)
-def test_the_operations_of_an_anomaly_prove_it(write: str) -> None:
-    assert len(assert_self_contained(write, range(200))) > 5
+@sizes("seeds", 60, slow=200)
+def test_the_operations_of_an_anomaly_prove_it(seeds: int, write: str) -> None:
+    assert len(assert_self_contained(write, range(seeds))) > 5
 
 
 @pytest.mark.parametrize("write", WRITES)

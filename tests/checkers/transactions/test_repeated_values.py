@@ -13,6 +13,7 @@ from raftstorm.checkers.verdict import Verdict
 from tests.checkers.transactions.execution_oracle import satisfies
 from tests.checkers.transactions.histories import Txn, history, parse
 from tests.checkers.transactions.test_exact import CHECKS, generate
+from tests.sampling import sizes
 
 LEVELS = ("read-atomic", "causal", "snapshot-isolation", "serializable", "strict-serializable")
 
@@ -57,22 +58,24 @@ def rename(txns: list[Txn], new) -> list[Txn]:
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
-def test_retries_after_an_abort_are_decided_exactly(write: str) -> None:
+@sizes("seeds", 33, slow=100)
+def test_retries_after_an_abort_are_decided_exactly(seeds: int, write: str) -> None:
     verdicts = Counter[bool]()
-    for seed in range(100):
+    for seed in range(seeds):
         txns, rng, level = generate(seed, write), random.Random(seed), LEVELS[seed % len(LEVELS)]
         txns += [Txn(50 + n, t.begin - 2, t.begin - 1, t.steps, True) for n, t in enumerate(rng.choices(txns, k=3))]
         result, expected = CHECKS[write](txns, level), satisfies(history(txns).operations, level)
         assert result.verdict is (Verdict.VALID if expected else Verdict.INVALID), seed
         verdicts[expected] += 1
-    assert min(verdicts[True], verdicts[False]) > 15
+    assert min(verdicts[True], verdicts[False]) > 0.15 * seeds
 
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("write", CHECKS)
-def test_an_ambiguous_key_never_gives_a_wrong_verdict_or_hides_the_other_keys(write: str) -> None:
+@sizes("seeds", 45, slow=150)
+def test_an_ambiguous_key_never_gives_a_wrong_verdict_or_hides_the_other_keys(seeds: int, write: str) -> None:
     verdicts = Counter[Verdict]()
-    for seed in range(150):
+    for seed in range(seeds):
         txns = rename(generate(seed, write), lambda key, value: value % 2 + 1 if key == "x" and value else value)
         level = LEVELS[seed % len(LEVELS)]
         verdict = CHECKS[write](txns, level).verdict
@@ -80,7 +83,7 @@ def test_an_ambiguous_key_never_gives_a_wrong_verdict_or_hides_the_other_keys(wr
         if verdict is Verdict.UNKNOWN:
             txns = [replace(txn, steps=[step for step in txn.steps if step[1] != "x"]) for txn in txns]
         assert satisfies(history(txns).operations, level) == (verdict is not Verdict.INVALID), seed
-    assert min(verdicts[verdict] for verdict in Verdict) > 5
+    assert min(verdicts[verdict] for verdict in Verdict) > seeds / 30
 
 
 @pytest.mark.heavy

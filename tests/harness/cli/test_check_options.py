@@ -15,6 +15,7 @@ from raftstorm.harness.cli.check import check
 from raftstorm.harness.run.checking import history_file
 from tests.checkers.formats.writers import WRITERS, Call, json_lines, log, native, sequential
 from tests.command import command
+from tests.sampling import sizes
 
 Step = tuple[str, Any, Any]
 
@@ -135,10 +136,15 @@ class Runner:
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("model", CASES)
-def test_used_or_rejected(model: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch) -> None:
+@sizes("stride", 4, slow=1)
+def test_used_or_rejected(
+    stride: int, model: str, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
+) -> None:
     Path("model.py").write_text("initial = 0\ndef step(s, op): return op.output in (s, {'Value': s}), s")
     run, calls, initial = Runner(model, capsys, monkeypatch), calls_of(model), json.dumps(CASES[model][1])
-    for write in writers(model):
+    # Each model starts at another format, so that the small cases together still use all of them.
+    chosen = writers(model)[[*CASES].index(model) % stride :: stride]
+    for write in writers(model) if model in ("etcd", "model.py") else chosen:  # these two treat a format specially
         text = write(calls)
         plain = run(text, "--time-limit", "77", "--jobs", "3", "--explain")
         assert (plain, run.limits) == (0 if model in VALID else 1, (77, 3)), run.err

@@ -6,7 +6,6 @@ from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass, replace
 
 import pytest
-from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from raftstorm.checkers.coverage.fault_coverage import coverage
@@ -29,6 +28,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence
 from raftstorm.harness.world.sync import Queue
 from raftstorm.harness.world.virtual import VirtualWorld
 from tests.harness.nemesis.fakes import FakeCluster, FakeRecorder
+from tests.sampling import given_examples
 
 KINDS = load_kinds(["partition", "kill", "pause", "clock"])
 
@@ -331,8 +331,7 @@ def test_the_leader_is_the_one_in_the_highest_term() -> None:
 
 
 @pytest.mark.heavy
-@settings(max_examples=30)
-@given(st.integers(0, 2**32), st.sampled_from([0.5, 5.0, 20.0]))
+@given_examples(10, slow=30, seed=st.integers(0, 2**32), interval_s=st.sampled_from([0.5, 5.0, 20.0]))
 def test_any_schedule_is_executed_and_healed(seed: int, interval_s: float) -> None:
     played = stage(seed)
     schedule = generate_schedule(played.world.random("nemesis"), KINDS, time_limit_s=40, interval_s=interval_s)

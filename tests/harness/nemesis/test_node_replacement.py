@@ -16,6 +16,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities, Evidence, 
 from raftstorm.harness.simulation.cluster import SimulatedCluster, SimulatedSystem
 from raftstorm.harness.simulation.fault_injection import capabilities
 from tests.harness.simulation.clusters import follower, lead, pass_time, run, started
+from tests.sampling import slow_after
 
 NODES = ("n1", "n2", "n3", "n4", "n5")
 VIEW = ClusterView(NODES, leader="n2")
@@ -127,7 +128,7 @@ def test_data_is_kept_if_the_removal_fails() -> None:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", range(12))
+@pytest.mark.parametrize("seed", slow_after(2, range(12)))
 def test_replacing_every_node_under_load(seed: int) -> None:
     """No committed write is lost, although every disk is wiped."""
     cluster = started(5, seed=seed, snapshot_every_entries=20, trailing_entries=2)

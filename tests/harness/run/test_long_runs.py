@@ -36,6 +36,8 @@ from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.report import excerpt
 
+pytestmark = pytest.mark.heavy
+
 
 def forget_cached_results():
     """An earlier test may have cached all that the short run needs, which would make the long one look costly."""

@@ -48,10 +48,11 @@ def _named(package: tuple[str, ...], match: re.Match[str]) -> str:
 
 
 @pytest.mark.parametrize("absolute", [False, True])
-def test_the_same_node_from_a_folder_makes_the_same_run(absolute: bool) -> None:
+@sizes("seconds", 1, slow=3)
+def test_the_same_node_from_a_folder_makes_the_same_run(seconds: int, absolute: bool) -> None:
     folder = copied("mine", absolute=absolute)
-    usual = experiment(time_limit=3)
-    with node_loader.use_node_source(experiment(time_limit=3, node_source=str(folder))):
+    usual = experiment(time_limit=seconds)
+    with node_loader.use_node_source(experiment(time_limit=seconds, node_source=str(folder))):
         import node_image.raft as by_its_own_name
         import raftstorm.node_image.raft as by_ours
         from raftstorm.harness.simulation import simulate as reloaded

@@ -107,11 +107,13 @@ def test_an_answer_that_comes_late_is_an_answer() -> None:
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("bug", [None, "equal-election-timeouts"])
-def test_healthy_cluster_elects_a_leader(bug: str | None) -> None:
+@pytest.mark.parametrize(
+    ("bug", "seeds"), [(None, 10), pytest.param(None, 60, marks=pytest.mark.slow), ("equal-election-timeouts", 60)]
+)
+def test_healthy_cluster_elects_a_leader(bug: str | None, seeds: int) -> None:
     """Equal timeouts split the vote for this long only in some runs."""
     found: list[str] = []
-    for seed in range(60):
+    for seed in range(seeds):
         if found:
             break
         cluster = make(5, seed=seed, bug=bug, election_timeout_s=0.15, heartbeat_interval_s=0.03)

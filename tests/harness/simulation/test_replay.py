@@ -13,7 +13,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.nemesis.fault_arguments import DELAYED_DETAILS
 from raftstorm.results.storage.store import find
 from tests.command import command
-from tests.sampling import slow_after
+from tests.sampling import sizes, slow_after
 
 NS = 1_000_000_000
 RESULTS = Path("results/runs")
@@ -91,8 +91,9 @@ def test_faults_recur_at_the_same_times_and_targets(seed: str) -> None:
 
 
 @pytest.mark.heavy
-def test_same_seed_stores_the_same_files() -> None:
-    options = ("--seed", "4", "--time-limit", "5")
+@sizes("seconds", 2, slow=5)
+def test_same_seed_stores_the_same_files(seconds: int) -> None:
+    options = ("--seed", "4", "--time-limit", str(seconds))
     first, second = run("first", *options), run("second", *options)
     assert first["simulation"]["digest"] == second["simulation"]["digest"]
     for file in ("history.jsonl", "status.jsonl", "messages.jsonl", "nodes/n1/trace.jsonl", "nodes/n3/node.log"):

@@ -8,7 +8,7 @@ from collections.abc import Callable
 from random import Random
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 
@@ -17,6 +17,7 @@ from raftstorm.node_image.disk.namespace import Inode
 from raftstorm.node_image.disk.node import Node
 from raftstorm.node_image.disk.volume import ROOT, Volume
 from tests.node_image.disk.memory_store import MemoryStore
+from tests.sampling import sizes
 
 NAMES = st.sampled_from([b"a", b"b", b"c"])
 SEEDS = st.integers(0, 1 << 32)
@@ -154,8 +155,9 @@ class VolumeFuzzer(RuleBasedStateMachine):
 
 
 @pytest.mark.heavy
-def test_random_operations_match_the_model() -> None:
-    run_state_machine_as_test(VolumeFuzzer)
+@sizes("examples", 25, slow=100)
+def test_random_operations_match_the_model(examples: int) -> None:
+    run_state_machine_as_test(VolumeFuzzer, settings=settings(max_examples=examples))
 
 
 @given(SEEDS, st.binary(min_size=1, max_size=3000))

@@ -14,6 +14,7 @@ from raftstorm.node_image.raft import Configuration, Entry, EntryKind
 from raftstorm.node_image.raft import messages as raft
 from raftstorm.node_image.raft.configurations import encode_configuration
 from raftstorm.node_image.replica import messages as replica
+from tests.sampling import given_examples
 
 numbers = st.integers(0, 2**63 - 1)
 flags = st.booleans()
@@ -74,7 +75,7 @@ def test_every_message_type_is_covered() -> None:
 
 
 @pytest.mark.heavy
-@given(messages)
+@given_examples(50, slow=100, message=messages)
 def test_round_trip(message: PeerMessage) -> None:
     assert decode(encode(message)) == message
 

@@ -24,7 +24,7 @@ def one_short_and_many_long_runs(seeds: range) -> list[Any]:
     return [(seeds[0], 1000), *(pytest.param(seed, 8000, marks=pytest.mark.slow) for seed in seeds)]
 
 
-@pytest.mark.parametrize("seed", slow_after(3, range(8)))
+@pytest.mark.parametrize("seed", slow_after(2, range(8)))
 def test_safety_under_faults_and_liveness_afterwards(seed: int) -> None:
     cluster = fuzz(3 + seed % 3, seed)
     assert cluster.history.highest_committed > 50
@@ -32,7 +32,7 @@ def test_safety_under_faults_and_liveness_afterwards(seed: int) -> None:
     cluster.check_liveness()
 
 
-@pytest.mark.parametrize("seed", slow_after(3, range(100, 108)))
+@pytest.mark.parametrize("seed", slow_after(2, range(100, 108)))
 def test_safety_during_membership_changes(seed: int) -> None:
     """Paper, section 6: two disjoint majorities never decide, however a change is interrupted."""
     cluster = fuzz(4 + seed % 3, seed, changes=True)

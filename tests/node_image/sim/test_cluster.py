@@ -1,6 +1,6 @@
 """Whole nodes under seeded faults: Raft's safety properties, client responses against the log, and liveness.
 
-A failure prints the command that replays it. The default is 30 seeds, and `-m slow` runs a thousand.
+A failure prints the command that replays it. The default is 15 seeds, and `-m slow` runs a thousand.
 """
 
 from __future__ import annotations
@@ -15,15 +15,15 @@ from raftstorm.node_image.bugs import BUGS
 from raftstorm.node_image.raft import Entry, HardState
 from raftstorm.node_image.storage import Storage
 from tests.node_image.sim.run import Summary, run
-from tests.sampling import slow_after
+from tests.sampling import sizes, slow_after
 
-DEFAULT_SEEDS = range(30)
+SEEDS = range(30)
 FURTHER_SEEDS = slow_after(1, [range(1000, 1001), *(range(first, first + 50) for first in range(1000, 2000, 50))])
 once = cache(run)
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", DEFAULT_SEEDS)
+@pytest.mark.parametrize("seed", slow_after(15, SEEDS))
 def test_guarantees_hold(seed: int) -> None:
     assert once(seed).operations > 0
 
@@ -39,14 +39,15 @@ CHANGES_SEEDS = range(15)
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", CHANGES_SEEDS)
+@pytest.mark.parametrize("seed", slow_after(8, CHANGES_SEEDS))
 def test_guarantees_hold_during_membership_changes(seed: int) -> None:
     assert once(seed, changes=True).operations > 0
 
 
 @pytest.mark.heavy
-def test_runs_cover_changes_and_transfers() -> None:
-    summaries: list[Summary] = [once(seed, changes=True) for seed in CHANGES_SEEDS]
+@sizes("seeds", CHANGES_SEEDS[:8], slow=CHANGES_SEEDS)
+def test_runs_cover_changes_and_transfers(seeds: range) -> None:
+    summaries: list[Summary] = [once(seed, changes=True) for seed in seeds]
     assert sum(summary.changes for summary in summaries) > 20
     assert sum(summary.transfers for summary in summaries) > 1
 
@@ -72,8 +73,9 @@ ENOUGH = {
 
 
 @pytest.mark.heavy
-def test_runs_cover_enough_events() -> None:
-    summaries: list[Summary] = [once(seed) for seed in DEFAULT_SEEDS]
+@sizes("seeds", SEEDS[:15], slow=SEEDS)
+def test_runs_cover_enough_events(seeds: range) -> None:
+    summaries: list[Summary] = [once(seed) for seed in seeds]
     happened = {what: sum(getattr(summary, what) for summary in summaries) for what in ENOUGH}
     assert {what: count for what, count in happened.items() if count < ENOUGH[what]} == {}
 

@@ -30,8 +30,9 @@ def mistakes(case, verdict):
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param([*range(46), 71, 125, 300, 590], id="some", marks=pytest.mark.heavy),
-        pytest.param(range(46, 600), id="more", marks=pytest.mark.slow),
+        # Every kind of misbehaviour occurs with these seeds.
+        pytest.param([2, 10, 23, 45, 71, 125, 300, 590], id="some", marks=pytest.mark.heavy),
+        pytest.param(range(600), id="all", marks=pytest.mark.slow),
     ],
 )
 def test_the_guilty_fault_is_a_candidate_and_no_other_is_named_alone(seeds):

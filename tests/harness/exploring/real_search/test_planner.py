@@ -383,7 +383,9 @@ def test_a_search_in_which_no_fault_took_effect_is_unknown():
 
 @pytest.mark.heavy
 @pytest.mark.usefixtures("in_tmp_path")
-@pytest.mark.parametrize(("nodes", "seed"), [(3, 1), (3, 5), (5, 2)])
+@pytest.mark.parametrize(
+    ("nodes", "seed"), [(3, 1), *(pytest.param(*case, marks=pytest.mark.slow) for case in [(3, 5), (5, 2)])]
+)
 def test_a_replica_that_fell_behind_becomes_the_leader_of_a_simulated_cluster(nodes, seed):
     timing = replace(estimate_timing([], ()), timeout_s=20)
     context = RunContext(space_of(), timing, [f"n{number + 1}" for number in range(nodes)], Random(seed))

@@ -24,6 +24,7 @@ from raftstorm.harness.exploring.search_store import SearchSettings, create_sear
 from raftstorm.harness.exploring.trial import Finding, Outcome
 from tests.harness.exploring.real_search.fake_cluster import FakeRun
 from tests.harness.exploring.real_search.test_planner import space_of
+from tests.sampling import sizes
 
 pytestmark = [
     pytest.mark.heavy,
@@ -195,7 +196,8 @@ def test_a_failure_that_does_not_recur_stays_listed(tmp_path):
 
 
 @pytest.mark.parametrize("needs_strict", [True, False])
-def test_strict_power_is_blamed_only_after_the_default_has_passed(tmp_path, needs_strict):
+@sizes("minutes", 20, slow=30)
+def test_strict_power_is_blamed_only_after_the_default_has_passed(minutes, tmp_path, needs_strict):
     seen = []
 
     def is_triggered(episode):
@@ -204,7 +206,7 @@ def test_strict_power_is_blamed_only_after_the_default_has_passed(tmp_path, need
         return bool(seen) and any(fault.strict or not needs_strict for fault in powered)
 
     lost_name = Planted((data("set", "lost"),), is_triggered, ("fault", "power failure"))
-    *others, last = Search(tmp_path / "search", [lost_name, TORN_VOTE], minutes=30).entries
+    *others, last = Search(tmp_path / "search", [lost_name, TORN_VOTE], minutes=minutes).entries
     strict = [entry.group.title for entry in (*others, last) if "strict POSIX" in entry.trigger]
     assert (strict, last.group.primary.kind == "lost") == (["lost (power failure)"] * needs_strict, needs_strict)
 
@@ -280,7 +282,8 @@ def test_a_heading_that_was_tried_leaves_time_for_a_new_one_until_the_end(tmp_pa
     assert allowed == [150, None, 150]
 
 
-def test_a_loss_in_a_power_failure_gets_its_own_schedule_beside_one_at_a_failover(tmp_path):
+@sizes("minutes", 20, slow=30)
+def test_a_loss_in_a_power_failure_gets_its_own_schedule_beside_one_at_a_failover(minutes, tmp_path):
     at_failover = Planted((data("set", "lost"),), isolates_leader, ("failover", "fault", "partition"))
     in_power_failure = at_failover._replace(
         is_triggered=lambda episode: any(fault.cuts_power for fault in episode.faults), after=TORN_VOTE.after
@@ -293,7 +296,7 @@ def test_a_loss_in_a_power_failure_gets_its_own_schedule_beside_one_at_a_failove
             self.bugs = [bug for episode in episodes for bug in bugs if bug.is_triggered(episode)][:1]
             return super().with_failures(outcome, trial)
 
-    entries = Both(tmp_path / "search", [], minutes=30).entries
+    entries = Both(tmp_path / "search", [], minutes=minutes).entries
     assert [(entry.patterns, "power" in entry.trigger, entry.also_covers) for entry in entries] == [
         (["set: lost after a failover"], False, []),
         (["set: lost after a power failure"], True, []),
@@ -310,13 +313,15 @@ def test_two_bugs_that_one_episode_sets_off_in_one_workload_keep_their_entries(t
     assert sorted(len(entry.evidence) for entry in entries) == [1, 2]
 
 
-def test_two_crashes_after_one_episode_are_reduced_once(tmp_path):
+@sizes("minutes", 15, slow=30)
+def test_two_crashes_after_one_episode_are_reduced_once(minutes, tmp_path):
     twice = TORN_VOTE._replace(symptoms=(crash("short read"), *TORN_VOTE.symptoms))
-    search = Search(tmp_path / "search", [twice], minutes=30)
+    search = Search(tmp_path / "search", [twice], minutes=minutes)
     assert (len(search.reductions), [len(entry.evidence) for entry in search.entries]) == (1, [2])
 
 
-def test_a_failed_restart_with_another_error_is_listed_but_never_substituted(tmp_path):
+@sizes("minutes", 20, slow=45)
+def test_a_failed_restart_with_another_error_is_listed_but_never_substituted(minutes, tmp_path):
     errors = count()
 
     class Torn(Search):
@@ -327,6 +332,6 @@ def test_a_failed_restart_with_another_error_is_listed_but_never_substituted(tmp
             ]
             return super().with_failures(outcome, trial)
 
-    search = Torn(tmp_path / "search", [], minutes=45)
+    search = Torn(tmp_path / "search", [], minutes=minutes)
     assert {each.schedule for each in search.reductions} == {None}
     assert len(search.entries) > search.reductions[0].trials > 0

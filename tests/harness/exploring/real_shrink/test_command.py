@@ -213,16 +213,33 @@ def test_another_failure_is_kept_and_named_but_is_no_result(cluster, capsys, mon
     assert stored() == ["it", "it-small-other-1"]
 
 
-@pytest.fixture
-def reproducer(cluster, monkeypatch):
-    """Returns its name in another directory, which has only the system besides."""
+def shrink_to_reproducer():
     assert command(*SHRINK) == 0
+    return (RUNS / "it-small/reproducer.toml").read_text()
+
+
+def move_elsewhere(text, monkeypatch):
+    """Returns the reproducer's name in another directory, which has only the system besides."""
     Path("other").mkdir()
-    for path in (RUNS / "it-small/reproducer.toml", "system.py"):
-        shutil.copy(path, "other")
+    Path("other/reproducer.toml").write_text(text)
+    shutil.copy("system.py", "other")
     shutil.rmtree("results")
     monkeypatch.chdir("other")
     return "reproducer.toml"
+
+
+@pytest.fixture(scope="module")
+def shrink_cache():
+    """Shrinking takes seconds, but needs function-scoped fixtures, so the first test stores its result here."""
+    return {}
+
+
+@pytest.fixture
+def reproducer(cluster, monkeypatch, shrink_cache):
+    if not shrink_cache:
+        shrink_cache.update(text=shrink_to_reproducer(), plans=[*cluster.plans])
+    cluster.plans[:] = shrink_cache["plans"]
+    return move_elsewhere(shrink_cache["text"], monkeypatch)
 
 
 @pytest.mark.heavy
@@ -248,9 +265,9 @@ def test_the_experiment_file_is_a_cell_of_a_night(cluster, reproducer, monkeypat
 
 
 @pytest.mark.heavy
-def test_an_unreliable_reproducer_runs_often_enough_to_fail(cluster, monkeypatch, request):
+def test_an_unreliable_reproducer_runs_often_enough_to_fail(cluster, monkeypatch):
     monkeypatch.setattr(RealShrinker, "_rate", lambda *_: Rate(failed=4, runs=5))
-    reproducer = request.getfixturevalue("reproducer")
+    reproducer = move_elsewhere(shrink_to_reproducer(), monkeypatch)
     cluster.plans.clear()
     assert raftstorm.run(reproducer).verdict()["verdict"] == "invalid"
     assert len(cluster.plans) == 1

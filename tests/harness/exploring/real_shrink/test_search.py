@@ -35,6 +35,7 @@ from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.same_failure import Sighting
 from tests.harness.exploring.test_bugs import finding, outcome, runs
+from tests.sampling import slow_after
 
 STARTUP_S = 15
 
@@ -117,7 +118,7 @@ def test_without_a_related_fault_the_whole_run_comes_first_and_then_the_suspect(
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seed", range(5))
+@pytest.mark.parametrize("seed", slow_after(1, range(5)))
 @pytest.mark.parametrize("kinds", ["", "h", "gh", "bh", "c", "ak"])
 def test_exactly_the_necessary_faults_remain_although_trials_fail_at_random(kinds, seed):
     cluster = Cluster(needs(kinds, 0.9), seed=seed, budget_s=10_000)

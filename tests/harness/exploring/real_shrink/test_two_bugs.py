@@ -109,7 +109,7 @@ def conclusions(seed):
 
 
 @pytest.mark.parametrize(
-    "systems", [pytest.param(60, marks=pytest.mark.heavy), pytest.param(2000, marks=pytest.mark.slow)]
+    "systems", [pytest.param(20, marks=pytest.mark.heavy), pytest.param(2000, marks=pytest.mark.slow)]
 )
 def test_a_reproducer_keeps_its_bug_and_only_its_fix_is_confirmed(systems):
     counts = Counter(each for seed in range(systems) for each in conclusions(seed))

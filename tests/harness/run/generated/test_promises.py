@@ -73,7 +73,7 @@ def test_one_run_is_enough_to_check_a_promise():
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("seeds", [range(10), pytest.param(range(10, 90), marks=pytest.mark.slow)], ids=["few", "all"])
+@pytest.mark.parametrize("seeds", [(1, 7, 9), pytest.param(range(90), marks=pytest.mark.slow)], ids=["few", "all"])
 def test_a_withdrawal_hides_no_other_violation_and_nothing_skipped_is_held(seeds):
     for case in map(draw, seeds):
         outcome = run_case(case)

@@ -22,6 +22,7 @@ from tests.harness.run.generated.cases import WORK_LIMIT_S, Case, Fault, Misbeha
 from tests.harness.run.generated.oracle import mistake
 from tests.harness.run.generated.running import run_case
 from tests.harness.run.generated.system import Session, System
+from tests.sampling import sizes
 from tests.workloads.memory_system import MemorySession, MemorySystem, make_nodes
 
 HEALTHY = Case(1, "symmetric", ("register",), (Fault("kill", "n1", 4, 1),))
@@ -31,9 +32,9 @@ READ_ONLY = Misbehaviour("fail", ("write", "cas"), None, "all", 0, "never")
 @pytest.mark.parametrize(
     "seeds",
     [
-        pytest.param(range(8), id="quick"),
-        pytest.param([*range(8, 40), 84, 109, 137, 358, 1240], id="more", marks=pytest.mark.heavy),
-        pytest.param(range(40, 2000), id="all", marks=pytest.mark.slow),
+        pytest.param(range(3), id="quick"),
+        pytest.param([6, 10, 12, 13, 84, 109, 137, 358, 1240], id="more", marks=pytest.mark.heavy),
+        pytest.param(range(3, 2000), id="all", marks=pytest.mark.slow),
     ],
 )
 def test_generated_cases(seeds):
@@ -42,7 +43,7 @@ def test_generated_cases(seeds):
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("dimension", dimensions.DIMENSIONS)
-@pytest.mark.parametrize("seeds", [range(2), pytest.param(range(2, 40), marks=pytest.mark.slow)], ids=["few", "all"])
+@pytest.mark.parametrize("seeds", [range(1), pytest.param(range(1, 40), marks=pytest.mark.slow)], ids=["few", "all"])
 def test_further_dimensions(dimension, seeds):
     assert [text for seed in seeds if (text := dimensions.mistake(dimension, seed))] == []
 
@@ -267,11 +268,12 @@ class AnyWorkload(System):
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("workload", plugins.names("workload"))
-def test_every_workload_is_probed_without_disturbing_its_checkers(workload):
+@sizes("rate", 8, slow=20)
+def test_every_workload_is_probed_without_disturbing_its_checkers(rate, workload):
     case = replace(HEALTHY, workloads=(workload,))
-    healthy = run_case(case, AnyWorkload).verdict
+    healthy = run_case(case, AnyWorkload, rate=rate).verdict
     assert (healthy["anomalies"], gaps(healthy).keys() - {"leases: lease-expiry"}) == ([], set())
-    read_only = run_case(replace(case, misbehaviour=replace(READ_ONLY, after=1)), AnyWorkload).verdict
+    read_only = run_case(replace(case, misbehaviour=replace(READ_ONLY, after=1)), AnyWorkload, rate=rate).verdict
     assert [anomaly["kind"] for anomaly in read_only["anomalies"]] == ["no-recovery"]
 
 

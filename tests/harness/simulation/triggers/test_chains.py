@@ -14,14 +14,15 @@ from raftstorm.harness.simulation.in_flight import MessageLog
 from raftstorm.harness.simulation.simulate import Simulation, simulate
 from raftstorm.harness.world.virtual import NS
 from tests.harness.simulation.triggers.helpers import fired_steps, plan, step, trigger
+from tests.sampling import sizes
 
 pytestmark = pytest.mark.heavy
 
 
-def run_logged(*faults: ScriptedFault) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
+def run_logged(*faults: ScriptedFault, **options: Any) -> tuple[list[dict[str, Any]], list[dict[str, Any]]]:
     """Returns the fired steps and the message log of a run that must have no finding."""
     log = MessageLog()
-    simulated = simulate(plan(*faults), observer=log)
+    simulated = simulate(plan(*faults, **options), observer=log)
     assert simulated.findings == []
     return fired_steps(simulated), [msgspec.json.decode(line) for line in log.encoded().splitlines()]
 
@@ -103,9 +104,10 @@ def test_isolated_node_receives_replayed_messages_from_before_the_cut_only() -> 
 
 
 @pytest.mark.parametrize("action", ACTIONS)
-def test_every_action_takes_effect_and_the_cluster_recovers(action: str) -> None:
+@sizes("rate", 10, slow=40)
+def test_every_action_takes_effect_and_the_cluster_recovers(rate: int, action: str) -> None:
     fields = {"voters": ["n1"], "learners": ["n2"]} if action == "reconfigure" else {}
-    [fired], _ = run_logged(trigger(step("receive append", action, 0.5, **fields)))
+    [fired], _ = run_logged(trigger(step("receive append", action, 0.5, **fields)), rate=rate)
     assert "no_effect" not in fired
     assert fired["healed"] >= fired["time"] + 0.5 * NS
 
