@@ -11,6 +11,7 @@ from raftstorm.checkers.library import MODELS, check_bytes
 from tests.checkers.formats.test_mapping import FRESH, STALE, outcome, suggestions
 from tests.checkers.formats.test_unexplained_fields import rows, write
 from tests.checkers.formats.writers import events, json_lines
+from tests.sampling import sizes
 
 ROUNDS = 18
 
@@ -95,9 +96,10 @@ def record(rng, model, bad_round, layout, extras=(), case=str):
 
 
 @pytest.mark.parametrize("model", sorted({each.name for each in MODELS.values()} - {"etcd"}))  # it has its own format
-def test_irrelevant_columns_and_case_keep_the_verdict(model):
+@sizes("layouts", 1, slow=3)
+def test_irrelevant_columns_and_case_keep_the_verdict(layouts, model):
     rng = random.Random(model)
-    for layout in ("events", "rows", "csv"):
+    for layout in rng.sample(["events", "rows", "csv"], layouts):
         for bad_round, verdict in ((None, "<valid> "), (rng.randint(10, ROUNDS - 1), "<invalid> ")):
             assert outcome(record(rng, model, bad_round, layout), model) == verdict
             for extras in (*([name] for name in EXTRAS), rng.sample([*EXTRAS], 2)):

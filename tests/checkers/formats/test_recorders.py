@@ -16,6 +16,7 @@ import pytest
 
 from raftstorm.checkers.library import check_bytes
 from tests.checkers.formats.recorders import Recorder, corrupt, standard
+from tests.sampling import sizes
 
 ADVICE = re.compile(r"--map ('[^']*'|[^\s,]+(?:,[^\s,]+)*)(?: if (?:(?!--map).)*?\((valid|invalid|unknown)\))?")
 
@@ -74,7 +75,7 @@ def trial(seed, size):
         raise AssertionError(f"seed {seed}: {recorder} is {right}: {error}\n{text}") from None
 
 
-@pytest.mark.parametrize("count", [80, pytest.param(5_000, marks=pytest.mark.slow)])
+@pytest.mark.parametrize("count", [20, pytest.param(5_000, marks=pytest.mark.slow)])
 def test_true_answers_lead_to_the_right_verdict(count):
     trials = [trial(seed, 60) for seed in range(count)]
     assert min(Counter(right for right, _ in trials)[each] for each in ("valid", "invalid")) > count / 4
@@ -86,15 +87,16 @@ def test_a_cas_without_any_expected_value_is_refused_with_the_way_out():
     assert (verdict, "a Python file as --format" in message) == ("refused", True), message
 
 
-def test_a_short_history_is_never_reversed():
+@sizes("seeds", 60, slow=300)
+def test_a_short_history_is_never_reversed(seeds):
     """It offers little evidence of the recorder's conventions, so it more often needs an option."""
     decided = 0
-    for seed in range(300):
+    for seed in range(seeds):
         recorder, text, right = record(seed, 10)
         verdict, _ = check(text)
         decided += verdict == right
         assert verdict in (right, "unknown", "refused"), (seed, recorder, text)
-    assert decided > 100
+    assert decided > seeds / 3
 
 
 if __name__ == "__main__":

@@ -20,7 +20,6 @@ from tests.command import command
 from tests.end_to_end.conformance.checks import every_variant
 from tests.end_to_end.conformance.sites import FAULT, Check, Site, failure_reason, on_one_local, verified
 from tests.plugin import install_from
-from tests.sampling import sizes
 
 VIEW = ClusterView(("n1", "n2", "n3"), "n2")
 on_linux = pytest.mark.skipif(platform.system() != "Linux", reason="local processes need Linux")
@@ -87,12 +86,12 @@ def test_example_pins_and_unpins_servers(one_processor: FaultKind, on_site: Call
     on_site(check)
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 @on_two_processors
 @pytest.mark.usefixtures("one_processor")
-@sizes("seconds", 2, slow=6)
 def test_example_works_in_a_complete_run(
-    seconds: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     monkeypatch.chdir(tmp_path)
     requested = [
@@ -103,7 +102,7 @@ def test_example_works_in_a_complete_run(
         "--nodes",
         "3",
         "--time-limit",
-        str(seconds),
+        "6",
         "--seed",
         "1",
     ]

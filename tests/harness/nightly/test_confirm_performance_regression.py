@@ -7,15 +7,14 @@ from pathlib import Path
 import pytest
 
 from tests.harness.nightly.repository import LATEST, commit, create_repository, edit, run_nightly
-from tests.sampling import sizes
 
 pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
 
-@sizes("seconds", 1, slow=2)
-def test_extra_syncs_are_a_latency_regression(seconds: int) -> None:
+@pytest.mark.slow
+def test_extra_syncs_are_a_latency_regression() -> None:
     # With this many syncs, the election after a full restart can take long enough to violate liveness.
-    create_repository(runs=6, time_limit=seconds, nemesis="none", final_restart=False)
+    create_repository(runs=6, nemesis="none", final_restart=False)
     assert run_nightly(1, 0)["slower"] == []
     assert not (LATEST / "pairs.jsonl").exists()
     edit(
@@ -28,10 +27,10 @@ def test_extra_syncs_are_a_latency_regression(seconds: int) -> None:
     assert "p50 ms" in [regression["figure"] for regression in run_nightly(2, 0)["slower"]]
 
 
-@sizes("rate", 10, slow=40)
-def test_doubled_election_timeout_is_a_failover_regression(rate: int) -> None:
+@pytest.mark.slow
+def test_doubled_election_timeout_is_a_failover_regression() -> None:
     Path("faults.toml").write_text('[[fault]]\nat = 0.5\nfor = 3.0\nkind = "kill"\nvariant = "leader"\n')
-    create_repository(runs=6, rate=rate, time_limit=4, schedule="faults.toml")
+    create_repository(runs=6, time_limit=4, schedule="faults.toml")
     run_nightly(1, 0)
     edit("driver/config.py", "election_timeout_s: float = 0.5", "election_timeout_s: float = 1.0")
     commit("Double the election timeout")

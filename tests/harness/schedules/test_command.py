@@ -74,6 +74,7 @@ def test_an_invalid_schedule_is_rejected(
     assert not Path("results").exists()
 
 
+@pytest.mark.heavy
 @pytest.mark.parametrize(
     ("head", "value", "warns"),
     [

@@ -27,7 +27,6 @@ from tests.command import RUN_NAME, command
 from tests.end_to_end.processes import run
 from tests.harness.exploring.real_search import compacting
 from tests.harness.exploring.real_shrink import forgetful
-from tests.sampling import sizes
 
 pytestmark = [
     pytest.mark.processes,
@@ -170,16 +169,9 @@ def test_clusters_with_fixed_addresses_run_one_at_a_time(capsys, monkeypatch):
     assert jobs == [2, 1]
 
 
-@sizes("seconds", 2, slow=8)
-def test_two_jobs_run_at_the_same_time(seconds, capsys):
-    arguments = [
-        "--runs=3",
-        "--jobs=2",
-        "--keep-going",
-        f"--time-limit={seconds}",
-        "--param=threshold=2",
-        f"--name={RUN_NAME}",
-    ]
+@pytest.mark.slow
+def test_two_jobs_run_at_the_same_time(capsys):
+    arguments = ["--runs=3", "--jobs=2", "--keep-going", "--time-limit=8", "--param=threshold=2", f"--name={RUN_NAME}"]
     assert invoke(capsys, "explore", "raftstorm.toml", *arguments)[0] == 1
     runs = [json.loads(path.read_text()) for path in sorted(Path("results/explore").glob("*/runs/trial-*/run.json"))]
     first, second, _ = sorted(runs, key=lambda run: run["wall_base_ns"])

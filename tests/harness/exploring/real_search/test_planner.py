@@ -58,6 +58,7 @@ def episodes(outcomes):
     return [played for outcome in outcomes for played in outcome.reach.episodes]
 
 
+@pytest.mark.heavy
 def test_eight_runs_try_every_family_and_twelve_every_kind_of_fault():
     outcomes = long_search()[1][:8]
     assert not {each.family for each in episodes(outcomes[:3])} & {*COINCIDENCES}

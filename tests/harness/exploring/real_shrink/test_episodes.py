@@ -19,6 +19,7 @@ from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.harness.schedules.writing import write_with_repeats
 from tests.harness.exploring.real_shrink.test_search import BOTH, Cluster, unknown
 from tests.harness.exploring.test_bugs import finding, outcome
+from tests.sampling import slow_after
 
 FAILED_OVER = Condition(new_leader=True)
 
@@ -46,7 +47,7 @@ def test_a_fault_that_lasts_throughout_does_not_join_the_episodes():
     assert [(each.kind, each.until_s) for each in script.faults] == [("clock", length_s), ("a", 1), ("a", 2)]
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", slow_after(1, range(3)))
 @pytest.mark.parametrize(("needed", "chance"), [("c", 0.07), ("c", 1.0), ("g", 0.3), ("cg", 0.3)])
 def test_the_needed_kinds_are_repeated_until_they_fail_reliably(needed, chance, seed):
     def behavior(schedule):
