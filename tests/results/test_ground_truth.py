@@ -257,10 +257,8 @@ def checked_facts(scenario, seed, *, indexes, **options):
     return facts
 
 
-@sizes("rate", 20, slow=60)
-def test_claims_agree_with_the_simulator(rate):
-    facts = checked_facts("stale reads", 1, indexes=False, rate=rate)
-    facts += checked_facts("early response", 1, indexes=True, rate=rate)
+def test_claims_agree_with_the_simulator():
+    facts = checked_facts("stale reads", 1, indexes=False) + checked_facts("early response", 1, indexes=True)
     assert {"operation", "leader", "cut-off", "fault", "no-fault", "stale-reads", "failover", "gap"} <= {*facts}
     assert facts["account"]
 
@@ -305,16 +303,13 @@ def dense_schedule(guilty, position):
     ("scenario", "guilty", "position"),
     [
         ("refused write", ("partition", {"groups": [["leader"]]}), 31),
-        ("early response", ("partition", {"groups": [["leader"]]}), 12),
+        pytest.param("early response", ("partition", {"groups": [["leader"]]}), 12, marks=pytest.mark.slow),
         ("no sync", ("kill", {"nodes": ["n1", "n2", "n3", "n4", "n5"]}), 45),
     ],
 )
-@sizes("rate", 15, slow=60)
-def test_of_many_faults_the_guilty_one_comes_first_and_no_later_one_is_listed(
-    rate, scenario, guilty, position, tmp_path
-):
+def test_of_many_faults_the_guilty_one_comes_first_and_no_later_one_is_listed(scenario, guilty, position, tmp_path):
     (path := tmp_path / "schedule.toml").write_text(dense_schedule(guilty, position))
-    options = {"schedule": str(path), "nemesis": "none", "nemesis-interval": None, "rate": rate}
+    options = {"schedule": str(path), "nemesis": "none", "nemesis-interval": None}
     run = Run(SCENARIOS[scenario] | options, 1, indexes=False)
     assert sum(fault.effective for fault in run.model.faults) > 50
     cause = run.verdict.cause

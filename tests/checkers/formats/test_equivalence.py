@@ -49,11 +49,10 @@ def random_history(rng: random.Random, model: str) -> list[Call]:
 @pytest.mark.parametrize(
     "model", slow_after(3, ["cas-register", "set", "list-append", "kv", "counter", "fifo-queue", "rw-register"])
 )
-@sizes("histories", 12, slow=30)
-def test_every_format_gives_the_same_verdict(histories: int, model: str) -> None:
+def test_every_format_gives_the_same_verdict(model: str) -> None:
     rng, seen = random.Random(model), Counter[str]()
     meanings = [None, False] + [True] * (model in ("cas-register", "kv", "counter", "set"))
-    for _ in range(histories):
+    for _ in range(30):
         calls = random_history(rng, model)
         files = {name: write(calls).encode() for name, write in WRITERS.items()}
         expected = {nil: check_bytes(files["raftstorm"], model, ignore_nil_reads=nil).verdict for nil in meanings}

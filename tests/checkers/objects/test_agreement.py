@@ -103,7 +103,7 @@ longer = pytest.mark.parametrize("shape", LONGER.values(), ids=LONGER.keys())
 
 @pytest.mark.heavy
 @longer
-@sizes(("seeds", "cuts"), (12, 0), slow=(400, 20))
+@sizes(("seeds", "cuts"), (24, 0), slow=(400, 20))
 def test_truncated_counterexamples_are_valid(
     seeds: int, cuts: int, shape: Shape, monkeypatch: pytest.MonkeyPatch
 ) -> None:

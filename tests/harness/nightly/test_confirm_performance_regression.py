@@ -6,13 +6,16 @@ from pathlib import Path
 
 import pytest
 
+from raftstorm.harness.nightly import confirm_performance_regression
 from tests.harness.nightly.repository import LATEST, commit, create_repository, edit, run_nightly
+from tests.sampling import sizes
 
 pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
 
-@pytest.mark.slow
-def test_extra_syncs_are_a_latency_regression() -> None:
+@sizes("pairs", 8, slow=confirm_performance_regression.MAX_PAIRS)
+def test_extra_syncs_are_a_latency_regression(pairs: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(confirm_performance_regression, "MAX_PAIRS", pairs)
     # With this many syncs, the election after a full restart can take long enough to violate liveness.
     create_repository(runs=6, nemesis="none", final_restart=False)
     assert run_nightly(1, 0)["slower"] == []
@@ -27,8 +30,9 @@ def test_extra_syncs_are_a_latency_regression() -> None:
     assert "p50 ms" in [regression["figure"] for regression in run_nightly(2, 0)["slower"]]
 
 
-@pytest.mark.slow
-def test_doubled_election_timeout_is_a_failover_regression() -> None:
+@sizes("pairs", 8, slow=confirm_performance_regression.MAX_PAIRS)
+def test_doubled_election_timeout_is_a_failover_regression(pairs: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(confirm_performance_regression, "MAX_PAIRS", pairs)
     Path("faults.toml").write_text('[[fault]]\nat = 0.5\nfor = 3.0\nkind = "kill"\nvariant = "leader"\n')
     create_repository(runs=6, time_limit=4, schedule="faults.toml")
     run_nightly(1, 0)

@@ -18,7 +18,7 @@ from raftstorm.harness.run.checking.recorded_system import RecordedSystem
 from raftstorm.harness.run.checking.stored_run import run_checkers
 from raftstorm.harness.run.config.experiment import Experiment
 from tests.checkers.invariants.histories import Completion, call, completed, history, ok
-from tests.sampling import sizes
+from tests.sampling import slow_after
 from tests.workloads.runs import Run
 from tests.workloads.test_objects import MUTEX, WRONG
 
@@ -61,10 +61,9 @@ def test_any_system(name, seed, tmp_path):
 
 
 @pytest.mark.heavy
-@pytest.mark.parametrize("name", ["queue", "leases", "follower-reads"])
-@sizes("seconds", 1, slow=5)
-def test_stored_simulations(seconds, name, tmp_path):
-    folder = raftstorm.run(cluster="sim", workload=[name], seed=1, time_limit=seconds, rate=50, results=str(tmp_path))
+@pytest.mark.parametrize("name", slow_after(1, ["queue", "leases", "follower-reads"]))
+def test_stored_simulations(name, tmp_path):
+    folder = raftstorm.run(cluster="sim", workload=[name], seed=1, time_limit=5, rate=50, results=str(tmp_path))
     assert file_verdict(folder.history_path, "exactly-once,strict-serializable") == folder.verdict()["verdict"]
 
 

@@ -22,7 +22,6 @@ from tests.harness.run.generated.cases import WORK_LIMIT_S, Case, Fault, Misbeha
 from tests.harness.run.generated.oracle import mistake
 from tests.harness.run.generated.running import run_case
 from tests.harness.run.generated.system import Session, System
-from tests.sampling import sizes
 from tests.workloads.memory_system import MemorySession, MemorySystem, make_nodes
 
 HEALTHY = Case(1, "symmetric", ("register",), (Fault("kill", "n1", 4, 1),))
@@ -268,12 +267,11 @@ class AnyWorkload(System):
 
 @pytest.mark.heavy
 @pytest.mark.parametrize("workload", plugins.names("workload"))
-@sizes("rate", 8, slow=20)
-def test_every_workload_is_probed_without_disturbing_its_checkers(rate, workload):
+def test_every_workload_is_probed_without_disturbing_its_checkers(workload):
     case = replace(HEALTHY, workloads=(workload,))
-    healthy = run_case(case, AnyWorkload, rate=rate).verdict
+    healthy = run_case(case, AnyWorkload).verdict
     assert (healthy["anomalies"], gaps(healthy).keys() - {"leases: lease-expiry"}) == ([], set())
-    read_only = run_case(replace(case, misbehaviour=replace(READ_ONLY, after=1)), AnyWorkload, rate=rate).verdict
+    read_only = run_case(replace(case, misbehaviour=replace(READ_ONLY, after=1)), AnyWorkload).verdict
     assert [anomaly["kind"] for anomaly in read_only["anomalies"]] == ["no-recovery"]
 
 

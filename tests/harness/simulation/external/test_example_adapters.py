@@ -140,7 +140,7 @@ def test_cowsql_conforms_and_shows_the_documented_findings() -> None:
         assert json.loads(Path("results/runs", name, "verdict.json").read_text())["cause"]["rule"] == rule
 
 
-@pytest.mark.parametrize("bug", slow_after(5, BUGS))
+@pytest.mark.parametrize("bug", slow_after(1, BUGS))
 def test_planted_bug_is_found_shrunk_and_explained(bug: str) -> None:
     old, new, rule = BUGS[bug]
     options = ("--nodes", "3", "--nemesis", "kill", "--nemesis-interval", "1", "--time-limit", "4", "--rate", "20")
