@@ -14,7 +14,7 @@ from raftstorm.checkers.history import HistoryError
 from raftstorm.checkers.library import check_bytes
 from raftstorm.checkers.operations.interleaving import Interval, interleave
 from tests.checkers.formats.writers import WRITERS, Call, edn_maps
-from tests.sampling import sizes, slow_after
+from tests.sampling import sizes
 
 
 def random_step(rng: random.Random, model: str, number: int) -> tuple[str, Any, Any]:
@@ -47,12 +47,21 @@ def random_history(rng: random.Random, model: str) -> list[Call]:
 
 @pytest.mark.heavy
 @pytest.mark.parametrize(
-    "model", slow_after(3, ["cas-register", "set", "list-append", "kv", "counter", "fifo-queue", "rw-register"])
+    ("model", "histories"),
+    [
+        ("cas-register", 30),
+        ("set", 12),
+        ("list-append", 12),
+        *(
+            pytest.param(model, 30, marks=pytest.mark.slow)
+            for model in ("set", "list-append", "kv", "counter", "fifo-queue", "rw-register")
+        ),
+    ],
 )
-def test_every_format_gives_the_same_verdict(model: str) -> None:
+def test_every_format_gives_the_same_verdict(model: str, histories: int) -> None:
     rng, seen = random.Random(model), Counter[str]()
     meanings = [None, False] + [True] * (model in ("cas-register", "kv", "counter", "set"))
-    for _ in range(30):
+    for _ in range(histories):
         calls = random_history(rng, model)
         files = {name: write(calls).encode() for name, write in WRITERS.items()}
         expected = {nil: check_bytes(files["raftstorm"], model, ignore_nil_reads=nil).verdict for nil in meanings}

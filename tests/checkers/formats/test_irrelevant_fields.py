@@ -66,6 +66,7 @@ STEPS = {
     ],
 }
 BY_MODEL = {model: steps for models, steps in STEPS.items() for model in models.split()}
+LAYOUTS = ("events", "rows", "csv")
 EXTRAS = {
     "node": lambda rng, at, client: f"n{rng.randint(1, 3)}",
     "zone": lambda rng, at, client: ("east", "west", "north")[client],
@@ -99,7 +100,7 @@ def record(rng, model, bad_round, layout, extras=(), case=str):
 @sizes("layouts", 1, slow=3)
 def test_irrelevant_columns_and_case_keep_the_verdict(layouts, model):
     rng = random.Random(model)
-    for layout in rng.sample(["events", "rows", "csv"], layouts):
+    for layout in sorted(random.Random(model).sample(LAYOUTS, layouts), key=LAYOUTS.index):
         for bad_round, verdict in ((None, "<valid> "), (rng.randint(10, ROUNDS - 1), "<invalid> ")):
             assert outcome(record(rng, model, bad_round, layout), model) == verdict
             for extras in (*([name] for name in EXTRAS), rng.sample([*EXTRAS], 2)):

@@ -90,6 +90,7 @@ def test_inevitable_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFi
     assert curve.answer.startswith("No decisive moment: the failure was inevitable from the start")
 
 
+@pytest.mark.slow
 @pytest.mark.processes
 def test_random_failure_has_no_step(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Two clients get the same log index if their requests overlap, which depends on a millisecond of latency."""

@@ -13,6 +13,7 @@ from tests.sampling import sizes
 pytestmark = [pytest.mark.heavy, pytest.mark.usefixtures("in_tmp_path")]
 
 
+@pytest.mark.processes
 @sizes("pairs", 8, slow=confirm_performance_regression.MAX_PAIRS)
 def test_extra_syncs_are_a_latency_regression(pairs: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(confirm_performance_regression, "MAX_PAIRS", pairs)
@@ -30,9 +31,8 @@ def test_extra_syncs_are_a_latency_regression(pairs: int, monkeypatch: pytest.Mo
     assert "p50 ms" in [regression["figure"] for regression in run_nightly(2, 0)["slower"]]
 
 
-@sizes("pairs", 8, slow=confirm_performance_regression.MAX_PAIRS)
-def test_doubled_election_timeout_is_a_failover_regression(pairs: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(confirm_performance_regression, "MAX_PAIRS", pairs)
+@pytest.mark.slow
+def test_doubled_election_timeout_is_a_failover_regression() -> None:
     Path("faults.toml").write_text('[[fault]]\nat = 0.5\nfor = 3.0\nkind = "kill"\nvariant = "leader"\n')
     create_repository(runs=6, time_limit=4, schedule="faults.toml")
     run_nightly(1, 0)
