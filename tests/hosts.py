@@ -64,7 +64,7 @@ CMD ["/bin/sh", "-c", "{boot}"]
 
 BOOT = """\
 umask 077; printf '%s' "$HOST_KEY" > /etc/ssh/key; printf '%s\\n' "$CLIENT_KEY" > /etc/ssh/admitted; \
-chmod 644 /etc/ssh/admitted; umask 022; mkdir -p /run/sshd; \
+chmod 644 /etc/ssh/admitted; umask 022; mkdir -p /run/sshd /run/mount; \
 printf '%s\\n' 'HostKey /etc/ssh/key' 'AuthorizedKeysFile /etc/ssh/admitted' 'StrictModes no' 'UsePAM no' \
 'MaxSessions 100' 'MaxStartups 100' 'Subsystem sftp internal-sftp' > /etc/ssh/sshd_config; \
 unset HOST_KEY CLIENT_KEY; /usr/sbin/sshd; exec sleep infinity"""

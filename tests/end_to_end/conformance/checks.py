@@ -13,6 +13,7 @@ from typing import Any, Final
 import pytest
 
 from raftstorm.checkers.coverage.fault_coverage import coverage, idle_faults
+from raftstorm.checkers.events import EventType
 from raftstorm.harness.nemesis import Command, Nemesis, Stop, generate_schedule, load_kinds, partition_shapes
 from raftstorm.harness.nemesis.commands import Begin
 from raftstorm.harness.nemesis.membership import LeadershipTransfer
@@ -295,6 +296,10 @@ async def many_faults_at_once(site: Site) -> None:
     await nemesis.heal_all()
     # A partition between followers, or around a node that is down, meets no traffic and does not count as effective.
     idle = Counter(event.f for event in idle_faults(recorder.events))
+    # Neither does a fault that could not be verified in time, which must be healed all the same.
+    unverified = Counter(
+        event.f for event in recorder.events if event.type is EventType.INFO and event.value["action"] == "begin"
+    )
     for row in coverage(recorder.events, tuple(kinds)):
-        assert 0 < row["effective"] == row["lifted"] - idle[row["kind"]], recorder.lines
+        assert 0 < row["effective"] == row["lifted"] - (idle + unverified)[row["kind"]], recorder.lines
     await site.verify()
