@@ -155,17 +155,21 @@ def test_zookeeper_is_valid(tmp_path: Path, node_image: str) -> None:
 @pytest.mark.docker
 @pytest.mark.slow
 def test_patroni_loses_commits_when_its_primary_is_isolated(tmp_path: Path, node_image: str) -> None:
-    """With this seed, the only random fault of a short run isolates the primary."""
-    options = ["--nemesis=partition", "--nemesis-interval=30", "--time-limit=40", "--rate=50", "--seed=9"]
+    Path("cut.toml").write_text(
+        '[[fault]]\nat = 5\nfor = 10\nkind = "partition"\ngroups = [["leader"]]\n'
+        "begin_when = {all_nodes = true, writes = 20}\nend_when = {new_leader = true, writes = 20, timeout = 90}\n"
+    )
+    options = ["--schedule=cut.toml", "--time-limit=180", "--rate=50"]
     verdict = run_example("patroni", tmp_path, node_image, *options)
     assert "lost" in {anomaly["kind"] for anomaly in verdict["anomalies"]}
     (availability,) = [result["details"] for result in verdict["checkers"] if result["checker"] == "availability"]
     (failover,) = availability["failovers"]
-    events = map(json.loads, (tmp_path / "results/runs/latest/history.jsonl").read_text().splitlines())
+    events = [*map(json.loads, (tmp_path / "results/runs/latest/history.jsonl").read_text().splitlines())]
+    healing_ns = next(event["time"] for event in events if event["f"] == "heal")  # only probes write after that
     served = [event for event in events if event["type"] == "ok"]
     final = {event["key"]: event["value"] for event in served if event["f"] == "read"}
     kept_ns = [event["time"] for event in served if event["f"] == "add" and event["value"] in final[event["key"]]]
-    outage_ms = max(later - earlier for earlier, later in pairwise(kept_ns)) / 1e6
+    outage_ms = max(later - earlier for earlier, later in pairwise(kept_ns) if later < healing_ns) / 1e6
     assert failover["failover_ms"] == pytest.approx(outage_ms, rel=0.25)  # it includes the time to cut the links
 
 
