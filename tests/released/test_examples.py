@@ -95,7 +95,7 @@ def test_pytest_fixture(stored: Path) -> None:
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="the local backend needs Linux")
-@releases_with("client_program.py")
+@releases_with("client_program.py", costly=True)
 def test_client_program(stored: Path) -> None:
     verdicts = run_with_plug_ins("--cluster local --nodes 1 --system program_system.py --nemesis none")
     assert verdicts["register: linearizable"] == "valid"
