@@ -167,19 +167,18 @@ class SessionClient:
         """Returns the session for a request, and opens it if necessary.
 
         Each session numbers its updates from the start. If a second one sent updates under the same name, whether to
-        another node or after a reconnection, a server would mistake them for retries."""
+        another node or after a reconnection, a server would mistake them for retries. Only sessions that follow the
+        leader keep the name, which may identify the holder of a lock across a failover."""
         if node.name not in self._sessions:
-            if getattr(self._system, "simulated", False):  # stored simulations share the name wherever possible
-                is_renamed = invocation.node not in (None, self._nodes[0].name) and not kind.read_only
-            else:
-                is_renamed = node is not self._nodes[0] or self._session_names[node.name] in self._updaters
-            self._connect(node, needs_own_name=is_renamed)
-        session = self._sessions[node.name]
-        if not kind.read_only and self._updaters.setdefault(self._session_names[node.name], session) is not session:
-            self._sessions.pop(node.name).close()
-            self._connect(node, needs_own_name=True)
-            return self._session(node, invocation, kind)
-        return session
+            self._connect(
+                node, needs_own_name=invocation.node not in (None, self._nodes[0].name) and not kind.read_only
+            )
+        session, name = self._sessions[node.name], self._session_names[node.name]
+        if kind.read_only or self._search.follows_leader(kind) or self._updaters.setdefault(name, session) is session:
+            return session
+        self._sessions.pop(node.name).close()
+        self._connect(node, needs_own_name=True)
+        return self._session(node, invocation, kind)
 
     def _connect(self, node: Node, *, needs_own_name: bool) -> None:
         # With client faults, each group of processes reaches the node in its own way.
@@ -262,6 +261,9 @@ class LeaderSearch:
         self._answers: dict[Hashable, bool] = {}
         self._sent_away: Counter[Hashable] = Counter()
         self._due_ns: dict[Hashable, float] = {}
+
+    def follows_leader(self, kind: Hashable) -> bool:
+        return kind in self._leader_only
 
     def node_for(self, home: Node, kind: Hashable, f: str, now_ns: int, timeout_s: float) -> Node:
         route = home.name, kind, f

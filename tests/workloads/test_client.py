@@ -169,8 +169,8 @@ def test_an_indefinite_error_is_followed_by_a_back_off_except_in_the_simulator(s
 class Deduplicating:
     """Like the bundled node, it takes an update with a known session name and sequence number for a retry."""
 
-    def __init__(self, rng: Random, simulated: bool) -> None:
-        self.rng, self.simulated, self.request_ids = rng, simulated, []
+    def __init__(self) -> None:
+        self.request_ids = []
 
     def connect(self, world: World, node: Any, *, timeout_s: float, session: str) -> Any:
         sequence = count()
@@ -181,19 +181,21 @@ class Deduplicating:
 
         async def write(key: str, value: Any) -> Response:
             self.request_ids.append((session, next(sequence)))
-            if self.rng.random() < 0.2:
-                raise NotLeader("ask another")
             return Response()
 
         return SimpleNamespace(read=read, write=write, close=lambda: None)
 
 
-@pytest.mark.parametrize("simulated", [False, True])
-def test_no_update_looks_like_a_retry_after_timeouts_or_on_other_nodes(simulated: bool) -> None:
+def test_no_update_looks_like_a_retry_after_timeouts_or_on_other_nodes() -> None:
     choices = [msgspec.structs.replace(each, node=node) for each in (READ, WRITE) for node in (None, "n1", "n2", "n3")]
     choices.append(msgspec.structs.replace(READ, timeout_s=0.1))
     for seed in range(30):
-        system = Deduplicating(rng := Random(seed), simulated)
-        invocations = rng.choices(choices, k=20)
+        system = Deduplicating()
+        invocations = Random(seed).choices(choices, k=20)
         invoke(system, *invocations, spread=seed % 2 == 0)
         assert len(set(system.request_ids)) == sum(each.f == "write" for each in invocations), seed
+
+
+def test_sessions_that_follow_the_leader_keep_their_name() -> None:
+    completions = invoke(Fixed(NotLeader("ask another")), WRITE, WRITE, WRITE)
+    assert [(each.node, each.session) for each in completions] == [("n1", "c-0"), ("n2", "c-0"), ("n3", "c-0")]
