@@ -36,9 +36,8 @@ def test_a_script_is_executed_and_a_failed_command_is_not_a_pass(name: str) -> N
 
 @sizes("duration", "200ms", slow="1s")
 def test_the_export_of_a_script_finds_its_failure_again(duration: str, name: str) -> None:
-    script = (
-        f"wait until serving\npause n1 --for {duration}\nwait until serving\ncompact leader level=1 --for {duration}\n"
-    )
+    script = f"wait until serving\npause n1 --for {duration}\nwait until healed\n"
+    script += f"wait until serving\ncompact leader level=1 --for {duration}\n"
     assert live(name, script, "--param=bug=true").returncode == 1
     assert command("schedule", name, "--out=story.toml") == 0
     replay = shlex.split(Path("story.toml").read_text().splitlines()[1].removeprefix("# raftstorm"))
