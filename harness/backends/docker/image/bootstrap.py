@@ -79,10 +79,11 @@ def _install(tool: str, parent: Path, packages: Sequence[str], progress: Progres
     if not keyring.exists():
         keyring = _unpack("debian-archive-keyring", scratch, report) / _KEYRING
     options = ["--variant=minbase", f"--include={','.join(['ca-certificates', *packages])}", f"--keyring={keyring}"]
-    # The temporary folder may be mounted noexec.
-    interpreter = "perl" if tool == "mmdebstrap" else "/bin/sh"
+    # The interpreters are named because the temporary folder may be mounted noexec. Without --skip,
+    # mmdebstrap mounts this machine's /dev/shm inside a folder that is to be deleted.
+    command = ["perl", program, "--skip=chroot/mount"] if tool == "mmdebstrap" else ["/bin/sh", program]
     try:
-        _run([interpreter, program, *options, SUITE, str(root), MIRROR], environment, report)
+        _run([*command, *options, SUITE, str(root), MIRROR], environment, report)
     finally:
         _unmount(root)
     return root

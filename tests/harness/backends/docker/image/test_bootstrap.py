@@ -70,7 +70,8 @@ def test_one_pass_installs_everything_with_a_fetched_tool(log: Path, tmp_path: P
     *_, fetched, unpacked, ran = log.read_text().splitlines()
     assert fetched.endswith(f"download {tool}")
     assert unpacked == "dpkg-deb -x"
-    assert ran.startswith(f"{tool} --variant=minbase --include=ca-certificates,python3 --keyring=/etc/passwd ")
+    assert ran.startswith("mmdebstrap --skip=chroot/mount " if tool == "mmdebstrap" else "debootstrap --variant")
+    assert " --variant=minbase --include=ca-certificates,python3 --keyring=/etc/passwd " in ran
     assert ran.endswith(f"/{tool}/usr/share/debootstrap")
     assert lines[-1].endswith(f"with {tool}")
     assert "I: Retrieving" not in lines
