@@ -174,7 +174,9 @@ class SessionClient:
                 node, needs_own_name=invocation.node not in (None, self._nodes[0].name) and not kind.read_only
             )
         session, name = self._sessions[node.name], self._session_names[node.name]
-        if kind.read_only or self._search.follows_leader(kind) or self._updaters.setdefault(name, session) is session:
+        # A request without a read mode, such as a transaction, may be numbered even if it only reads.
+        is_query = kind.read_only and kind.read_mode is not None
+        if is_query or self._search.follows_leader(kind) or self._updaters.setdefault(name, session) is session:
             return session
         self._sessions.pop(node.name).close()
         self._connect(node, needs_own_name=True)
