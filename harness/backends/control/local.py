@@ -8,10 +8,11 @@ from __future__ import annotations
 import asyncio
 import os
 import signal
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
+from tempfile import TemporaryFile
 
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import CommandResult
@@ -37,22 +38,23 @@ class LocalControl:
 
     async def run(self, command: str, *, input: bytes = b"", timeout_s: float = 10.0) -> CommandResult:
         try:
-            shell = await asyncio.create_subprocess_exec(
-                *self.through,
-                "sh",
-                "-c",
-                command,
-                stdin=asyncio.subprocess.PIPE if input else asyncio.subprocess.DEVNULL,
-                stdout=asyncio.subprocess.PIPE,
-                stderr=asyncio.subprocess.PIPE,
-                env=self._environment,
-                start_new_session=True,
-            )
+            with _stdin_with(input) as stdin:
+                shell = await asyncio.create_subprocess_exec(
+                    *self.through,
+                    "sh",
+                    "-c",
+                    command,
+                    stdin=stdin,
+                    stdout=asyncio.subprocess.PIPE,
+                    stderr=asyncio.subprocess.PIPE,
+                    env=self._environment,
+                    start_new_session=True,
+                )
         except OSError as error:
             raise self._error(f"no shell could be started ({error.strerror})") from error
         try:
             async with asyncio.timeout(timeout_s):
-                stdout, stderr = await shell.communicate(input or None)
+                stdout, stderr = await shell.communicate()
         except TimeoutError as error:
             raise self._error(f"`{command.splitlines()[0][:60]}` timed out after {timeout_s:g} s") from error
         finally:
@@ -96,6 +98,16 @@ class LocalControl:
 
     def _error(self, problem: str) -> ControlError:
         return ControlError(f"Node {self._name} could not be controlled: {problem}.")
+
+
+@contextmanager
+def _stdin_with(data: bytes) -> Iterator[int]:
+    """Yields a file descriptor. With a pipe, Python 3.11.2 prints a traceback if a command leaves its input unread."""
+    with TemporaryFile() if data else Path(os.devnull).open("r+b") as file:
+        file.write(data)
+        file.flush()
+        file.seek(0)
+        yield file.fileno()
 
 
 async def _kill(shell: asyncio.subprocess.Process) -> None:

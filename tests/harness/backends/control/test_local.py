@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import gc
 from pathlib import Path
 
 import pytest
@@ -33,6 +34,16 @@ def test_timed_out_command_is_reported_and_killed() -> None:
 
     asyncio.run(hangs())
     assert list(run_processes("/nowhere/of/the/test")) == []
+
+
+@pytest.mark.processes
+def test_unread_input_logs_no_traceback(caplog):
+    gc.collect()
+    caplog.clear()
+    with pytest.raises(ControlError):
+        asyncio.run(CONTROL.run("sleep 60", input=bytes(1 << 20), timeout_s=0.2))
+    gc.collect()
+    assert caplog.messages == []
 
 
 def test_files(tmp_path: Path) -> None:
