@@ -83,7 +83,7 @@ def _install(tool: str, parent: Path, packages: Sequence[str], progress: Progres
     # mmdebstrap mounts this machine's /dev/shm inside a folder that is to be deleted.
     command = ["perl", program, "--skip=chroot/mount"] if tool == "mmdebstrap" else ["/bin/sh", program]
     try:
-        _run([*command, *options, SUITE, str(root), MIRROR], environment, report)
+        _run(tool, [*command, *options, SUITE, str(root), MIRROR], environment, report)
     finally:
         _unmount(root)
     return root
@@ -103,16 +103,18 @@ def _unpack(package: str, scratch: Path, progress: Progress) -> Path:
         _apt([*lists, "update"], folder, progress)
         _apt([*lists, "download", package], folder, progress)
     archive = next(folder.glob(f"{package}_*.deb"))
-    _run(["dpkg-deb", "-x", str(archive), str(folder)], dict(os.environ), progress)
+    _run("dpkg-deb", ["dpkg-deb", "-x", str(archive), str(folder)], dict(os.environ), progress)
     return folder
 
 
 def _apt(arguments: Sequence[str], folder: Path, progress: Progress) -> None:
     # apt downloads as an unprivileged user of its own, which may not write here; as root it need not.
-    _run(["apt-get", "-oAPT::Sandbox::User=root", *arguments], dict(os.environ), progress, folder)
+    _run("apt-get", ["apt-get", "-oAPT::Sandbox::User=root", *arguments], dict(os.environ), progress, folder)
 
 
-def _run(command: Sequence[str], environment: dict[str, str], progress: Progress, cwd: Path | None = None) -> None:
+def _run(
+    tool: str, command: Sequence[str], environment: dict[str, str], progress: Progress, cwd: Path | None = None
+) -> None:
     """Runs a program and passes each line of its output to `progress`.
 
     Raises CannotRun with the last lines if it fails. If `progress` raises an exception, the program and its children
@@ -127,9 +129,7 @@ def _run(command: Sequence[str], environment: dict[str, str], progress: Progress
             progress(lines[-1])
     if process.returncode != 0:
         output = " / ".join(line for line in lines[-_LAST_LINES:] if line) or "no output"
-        raise CannotRun(
-            f"Bootstrapping the base image failed: `{command[0]}` exited with code {process.returncode}: {output}."
-        )
+        raise CannotRun(f"Bootstrapping the base image failed: {tool} exited with code {process.returncode}: {output}.")
 
 
 @contextmanager

@@ -96,7 +96,7 @@ def test_missing_package_lists_are_fetched_once(log: Path, monkeypatch: pytest.M
 @pytest.mark.processes
 def test_failure_reports_the_last_output(log: Path, tmp_path: Path) -> None:
     (tmp_path / "tools" / "debootstrap.sh").write_text("echo E: no route to mirror; exit 3\n")
-    with pytest.raises(CannotRun, match=r"exited with code 3: E: no route to mirror\.$"):
+    with pytest.raises(CannotRun, match=r": debootstrap exited with code 3: E: no route to mirror\.$"):
         base([])
 
 
