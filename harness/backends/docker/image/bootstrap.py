@@ -79,9 +79,13 @@ def _install(tool: str, parent: Path, packages: Sequence[str], progress: Progres
     if not keyring.exists():
         keyring = _unpack("debian-archive-keyring", scratch, report) / _KEYRING
     options = ["--variant=minbase", f"--include={','.join(['ca-certificates', *packages])}", f"--keyring={keyring}"]
-    # The interpreters are named because the temporary folder may be mounted noexec. Without --skip,
-    # mmdebstrap mounts this machine's /dev/shm inside a folder that is to be deleted.
-    command = ["perl", program, "--skip=chroot/mount"] if tool == "mmdebstrap" else ["/bin/sh", program]
+    # The interpreters are named because the temporary folder may be mounted noexec.
+    command = ["/bin/sh", program]
+    if tool == "mmdebstrap":
+        # Without --skip, it mounts this machine's /dev/shm inside a folder that is to be deleted.
+        # Without the hook, it installs all of Perl only to merge /usr.
+        hook = Path(program).resolve().parents[1] / "share/mmdebstrap/hooks/merged-usr"
+        command = ["perl", program, "--skip=chroot/mount", "--dpkgopt=force-unsafe-io", f"--hook-dir={hook}"]
     try:
         _run(tool, [*command, *options, SUITE, str(root), MIRROR], environment, report)
     finally:

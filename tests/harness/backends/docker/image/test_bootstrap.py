@@ -71,6 +71,7 @@ def test_one_pass_installs_everything_with_a_fetched_tool(log: Path, tmp_path: P
     assert fetched.endswith(f"download {tool}")
     assert unpacked == "dpkg-deb -x"
     assert ran.startswith("mmdebstrap --skip=chroot/mount " if tool == "mmdebstrap" else "debootstrap --variant")
+    assert ("/mmdebstrap/usr/share/mmdebstrap/hooks/merged-usr " in ran) == (tool == "mmdebstrap")
     assert " --variant=minbase --include=ca-certificates,python3 --keyring=/etc/passwd " in ran
     assert ran.endswith(f"/{tool}/usr/share/debootstrap")
     assert lines[-1].endswith(f"with {tool}")
