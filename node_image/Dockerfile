@@ -24,7 +24,7 @@ RUN packages='busybox-static iproute2 iptables libfaketime openssh-server procps
  && usermod --shell /bin/sh root
 
 COPY rootfs/ /
-RUN echo "step: testing clock faults" \
+RUN echo "step: checking that the image supports clock faults" \
  && trim-faketime clocks /usr/local/lib/raftstorm/libfaketime.so.1 \
  && clock-self-test \
  && python3 -m compileall -q /opt/raftstorm/node_image

@@ -28,7 +28,7 @@ def find_base(client: docker.DockerClient, progress: Progress) -> str:
         pull(client, PREFERRED, lambda _line: progress(f"pulling {PREFERRED}"))
         return PREFERRED
     except CannotRun as pull_error:
-        progress(str(pull_error))
+        progress(f"building the base from Debian packages instead. {pull_error}")
         try:
             _bootstrap(client, progress)
         except CannotRun as error:
