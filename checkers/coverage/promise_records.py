@@ -97,7 +97,7 @@ class PromiseAssessment:
         if reason := self._why_not_checked(name, own):
             return replace(record, outcome=Outcome.NOT_CHECKED, reason=reason)
         if name == promises.FAILOVER and track_silences(self.recording, self.run).tolerance.has_spared_leader:
-            record.reason = "tested only with a follower away"
+            record.reason = "tested on a follower: the leader was never away for long enough without other faults"
         return record
 
     def _sentence(self, name: str, own: Sequence[Result]) -> str:

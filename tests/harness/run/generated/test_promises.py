@@ -130,6 +130,14 @@ def test_failover_is_required_only_if_it_is_declared(fault):
 
 
 @pytest.mark.heavy
+def test_a_failover_that_spared_the_leader_says_so():
+    cases = [replace(LONG_KILL, faults=(Fault("kill", node, 4, 5),)) for node in ("n1", "n2", "n3")]
+    verdicts = [run_case(case, failover_timeout=6).verdict for case in cases]
+    assert all("failover" in named(verdict, "held") for verdict in verdicts)
+    assert ["tested on a follower" in printed(verdict) for verdict in verdicts] == [False, True, True]
+
+
+@pytest.mark.heavy
 def test_a_loss_belongs_to_durability_only_if_the_restart_caused_it_and_gets_no_advice():
     case = replace(HEALTHY, workloads=("set",), final_restart=True)
     in_restart = run_case(case, InMemory).verdict
