@@ -85,3 +85,19 @@ class Event(msgspec.Struct, kw_only=True, omit_defaults=True, frozen=True, gc=Fa
     """On a `fail`: the system processed the request and rejected it, with an error that is not a standard one."""
     probe: bool = False
     """Marks a request that the run sent to find out whether the system works. It is not part of the load."""
+
+
+class Request(msgspec.Struct, omit_defaults=True, gc=False):
+    """A command or statement that a client sent for an operation. Its times are on the history's clock."""
+
+    time: int
+    text: str
+    response: str | None = None
+    response_time: int | None = None
+
+
+class EventWithRequests(Event, kw_only=True, omit_defaults=True, frozen=True, gc=False):
+    """A completion as history.jsonl has it. Checkers need neither field, so a history in memory leaves them out."""
+
+    forms: tuple[str, ...] = ()
+    requests: tuple[Request, ...] = ()

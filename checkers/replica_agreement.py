@@ -9,10 +9,12 @@ result is read several times, on new connections, and a wrong one is not read ag
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Hashable, Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import groupby
 from typing import Any, Final
+
+import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.cluster.responses import READS_IN_A_ROW, is_write
@@ -83,6 +85,45 @@ class ReplicaAgreement:
         return findings.result(self.name, GUARANTEE, operations=len(reads), unknown=unknown, converged_s=seconds)
 
 
+class ReplicaValues(msgspec.Struct):
+    """What each node has returned for one key."""
+
+    by_node: dict[str, Any] = {}
+
+    def groups(self) -> dict[str, Any]:
+        """Maps words such as "n1 and n2" to the result of those nodes, the largest group first."""
+        groups: dict[Hashable, list[str]] = defaultdict(list)
+        for node in sorted(self.by_node):
+            groups[comparable(self.by_node[node])].append(node)
+        return {" and ".join(own): self.by_node[own[0]] for own in sorted(groups.values(), key=len, reverse=True)}
+
+
+class ReplicaReads(msgspec.Struct):
+    """The member `replica_reads` of run.json: the comparison of replicas that follows linearizable final reads."""
+
+    keys: int
+    differing: int
+    examples: dict[str, ReplicaValues]
+    errors: dict[str, str]
+    """The last error of each node that did not answer every read."""
+    waited_s: float
+    limit_s: float
+
+    def check(self, history: History) -> Result:
+        findings, operations = Findings(), by_key(history.operations) if self.examples else {}
+        for key, values in self.examples.items():
+            own = [op for op in operations.get(key, ()) if op.outcome is EventType.OK]
+            updates = [op for op in own if is_write(op)]
+            update = ([op for op in updates if not op.invoke.probe] or updates)[-1:]
+            text = f"after {self.waited_s:.1f} s without faults and writes, {_describe_results(values.groups())}"
+            findings.report("diverged", text, *update, key=key)
+        if self.differing:
+            findings.counts["diverged"] = self.differing
+        unknown = "; ".join(f"the data of {node} could not be read: {error}" for node, error in self.errors.items())
+        name = ReplicaAgreement.name
+        return findings.result(name, GUARANTEE, operations=self.keys, unknown=unknown, limit_s=self.limit_s)
+
+
 def _alternations(history: History, settled: Sequence[Operation]) -> Iterator[tuple[Operation, Operation, float]]:
     """Finds the last results that may be luck, because reads through their node alternated with another result.
 
@@ -118,21 +159,24 @@ def _healed_ns(history: History, read: Operation) -> int:
 
 def _describe(groups: Sequence[Sequence[Operation]], healed_ns: int) -> Description:
     reads = [read for group in groups for read in group]
-    if all(isinstance(read.value, list | tuple) for read in reads):
-        elements = {canonical(element): element for read in reads for element in read.value}
-        missing = [_missing(elements, group[0]) for group in groups]
-        parts = [
-            f"{_nodes(group)} lacked {listing(lacks)}" if lacks else f"{_nodes(group)} had every element"
-            for group, lacks in zip(groups, missing, strict=True)
-        ]
-    else:
-        parts = [f"{_nodes(group)} returned {value(group[0].value)}" for group in groups]
+    results = _describe_results({_nodes(group): group[0].value for group in groups})
     waited_s = (min(read.invoke.time for read in reads) - healed_ns) / 1e9
-    return f"{waited_s:.1f} s after all faults and writes had ended, {'; '.join(parts)}", reads
+    return f"{waited_s:.1f} s after all faults and writes had ended, {results}", reads
 
 
-def _missing(elements: dict[Hashable, Any], read: Operation) -> list[Any]:
-    present = {*map(canonical, read.value)}
+def _describe_results(results: Mapping[str, Any]) -> str:
+    if not all(isinstance(result, list | tuple) for result in results.values()):
+        return "; ".join(f"{nodes} returned {value(result)}" for nodes, result in results.items())
+    elements = {canonical(element): element for result in results.values() for element in result}
+    missing = {nodes: _missing(elements, result) for nodes, result in results.items()}
+    return "; ".join(
+        f"{nodes} lacked {listing(lacks)}" if lacks else f"{nodes} had every element"
+        for nodes, lacks in missing.items()
+    )
+
+
+def _missing(elements: dict[Hashable, Any], result: Sequence[Any]) -> list[Any]:
+    present = {*map(canonical, result)}
     return [element for name, element in elements.items() if name not in present]
 
 

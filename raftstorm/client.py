@@ -2,6 +2,7 @@
 
 from raftstorm.harness.nemesis.method_fault import fault
 from raftstorm.harness.plugins.declarations import parameter
+from raftstorm.harness.plugins.forms import Forms, Unsupported
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Program, Refused, Response, Status
 from raftstorm.harness.shell.server import start_server
@@ -16,6 +17,7 @@ __all__ = [
     "ClientSystem",
     "CommandFailed",
     "Definite",
+    "Forms",
     "Indefinite",
     "Node",
     "NotLeader",
@@ -25,6 +27,7 @@ __all__ = [
     "Response",
     "ServiceSystem",
     "Status",
+    "Unsupported",
     "check",
     "fault",
     "operation",

@@ -22,6 +22,7 @@ from raftstorm.harness.backends.compose.topology import infer_topology
 from raftstorm.harness.cli.manual import examples_directory
 from raftstorm.harness.cli.options import debug_option
 from raftstorm.harness.cli.output import echo
+from raftstorm.harness.cli.ready_clients import ready_client, subclass_of
 from raftstorm.harness.cli.topology_table import format_topology
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
@@ -191,7 +192,7 @@ experiment = "raftstorm.toml"
 explore = "30m"
 """
 NEXT_STEPS: Final = """
-Fill in system.py, then run:
+{verb} system.py, then run:
   raftstorm doctor raftstorm.toml
   raftstorm run raftstorm.toml
 
@@ -237,8 +238,8 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
     if not project.selected:  # the nodes were inferred, so write them down for the user to correct
         service_entries = [*_inferred_entries(project, topology, with_ports=is_application), *service_entries]
     ports = "()  # `services` in raftstorm.toml has the port" if is_application else _ports_line(project, topology)
-    system = _system_file(
-        client, ports, _failover_lines(topology), is_service=client_service is not None, is_application=is_application
+    system, notes = _system_file(
+        project, topology, client, ports, is_service=client_service is not None, is_application=is_application
     )
     files = {"system.py": system, **_option_files(project, overrides, service_entries)}
     if all(Path(name).exists() for name in files):
@@ -250,15 +251,23 @@ def init(compose: tuple[str, ...], services: str, client: str | None) -> None:
         echo(f"Merged {', '.join(overrides)} into {path}.")
     if client:
         echo(f"The client is the {'service' if client_service else 'local command'} {client!r}.")
+    _write_missing(files, notes)
+    for advice in dockerignore_advice(project):
+        echo(advice)
+    recipe = shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))
+    echo(NEXT_STEPS.format(verb="Check" if notes else "Fill in", recipe=recipe))
+
+
+def _write_missing(files: dict[str, str], notes_on_system: list[str]) -> None:
+    notes = [] if Path("system.py").exists() else notes_on_system
     for name, text in files.items():
         if Path(name).exists():
             echo(f"Kept the existing {name}.")
         else:
             _create(name, text)
             echo(f"Wrote {name}.")
-    for advice in dockerignore_advice(project):
-        echo(advice)
-    echo(NEXT_STEPS.format(recipe=shlex.quote(str(examples_directory() / "ci" / "github-actions.yml"))))
+    for note in notes:
+        echo(note)
 
 
 def _failover_lines(topology: Topology) -> str:
@@ -268,13 +277,18 @@ def _failover_lines(topology: Topology) -> str:
     return FAILOVER + exception if max(sizes.values()) >= 3 else ""
 
 
-def _system_file(client: str | None, ports: str, failover: str, *, is_service: bool, is_application: bool) -> str:
-    """Returns the text of system.py: the settings of a client program if one is named, or else a Python template."""
+def _system_file(
+    project: Project, topology: Topology, client: str | None, ports: str, *, is_service: bool, is_application: bool
+) -> tuple[str, list[str]]:
+    """Returns the text of system.py, with notes on it: a program's settings, a ready-made client or a template."""
+    failover = _failover_lines(topology)
+    if not client and not is_application and (ready := ready_client(project, topology)):
+        return subclass_of(ready, project, topology, ports, failover)
     if not client:
-        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports, failover=failover)
+        return (APPLICATION_CLIENT if is_application else CLIENT).format(ports=ports, failover=failover), []
     program = f"{'service' if is_service else 'command'} = {json.dumps(client, ensure_ascii=False)}"
     operations = APPLICATION_OPERATIONS if is_application else CLUSTER_OPERATIONS
-    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations, failover=failover)
+    return PROGRAM_CLIENT.format(program=program, ports=ports, operations=operations, failover=failover), []
 
 
 def _overrides(path: str, named: tuple[str, ...]) -> list[str]:

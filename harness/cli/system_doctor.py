@@ -87,7 +87,8 @@ def _describe_observed(inferred: Plan, deployment: Deployment) -> str:
 
 
 def _format(check: Check) -> str:
-    lines = [f"{LABELS[check.ok]:8}{check.item:32} {plain(check.found, 1000)}"]
+    label = "warning" if check.is_warning else LABELS[check.ok]
+    lines = [f"{label:8}{check.item:32} {plain(check.found, 1000)}"]
     lines += [f"{'':10}hint: {check.hint}"] if check.hint else []
     width = shutil.get_terminal_size((120, 24)).columns
     wrapper = textwrap.TextWrapper(width, subsequent_indent=" " * 10, break_long_words=False, break_on_hyphens=False)

@@ -30,6 +30,7 @@ from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import convergent_mode
 from raftstorm.harness.run.driver.final_restart import durability_notice
+from raftstorm.harness.run.driver.replica_reads import replica_mode
 from raftstorm.harness.run.interrupts import abort_on_signal, catchable_signals, interruptible
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress, refresh_in_background
 from raftstorm.results.storage.errors import StoreError
@@ -91,7 +92,7 @@ def _unused_attributes(plan: Plan) -> Iterator[str]:
     declared = traits(plan.system)
     # Otherwise the final reads of every workload use this timeout, or it sets the recovery limit.
     longest_s = max(declared.convergence_timeout_s, Traits.convergence_timeout_s)  # a lower one replaces the default
-    if convergent_mode(plan) is None and longest_s <= declared.startup_timeout_s:
+    if not (convergent_mode(plan) or replica_mode(plan)) and longest_s <= declared.startup_timeout_s:
         users["convergence_timeout_s"] = (session.Queues,)
     for name, protocols in users.items():
         default = getattr(Traits(), name)

@@ -64,6 +64,7 @@ from raftstorm.harness.run.config.plan import Plan, supported_variants
 from raftstorm.harness.run.config.stated_promises import unawaited_nodes, withdrawals
 from raftstorm.harness.run.driver.coordinator import Coordinator, Environment
 from raftstorm.harness.run.driver.final_restart import RestartFailed
+from raftstorm.harness.run.driver.form_trials import FormTrials
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
@@ -231,6 +232,7 @@ class Runner:
         self.teardown: AsyncExitStack | None = None
         """If the caller sets this, a recorded run leaves its cluster up until this is closed."""
         self._cluster: Cluster | None = None
+        self._forms: FormTrials | None = None
         self._stacks: StackCapture | None = None
         """None once they have been taken."""
         self._failed_to_recover = False
@@ -357,6 +359,7 @@ class Runner:
         try:
             await self._start_up(world, cluster, monitor, servers.watcher)
             await self._record_version(world, cluster)
+            await self._find_forms(world, cluster)
             self._run_file.save(setup=await describe_setup(self._plan, cluster, self._folder))
             await self._record_history(world, cluster, servers)
         finally:
@@ -397,6 +400,19 @@ class Runner:
             reported = await self._system.version(world, node, timeout_s=self._plan.experiment.call_timeout)
             self._run_file.save(tested={**self.run["tested"], "version": reported})
 
+    async def _find_forms(self, world: RealWorld, cluster: Cluster) -> None:
+        if hasattr(self._system, "use_forms"):
+            self._forms = FormTrials(self._plan, world)
+            self._plan = await self._forms.find_supported(cluster.nodes, startup_timeout_s(self._system))
+            self._system.use_forms(world, self._forms.chooser)
+            self._save_forms()
+
+    def _save_forms(self) -> None:
+        if self._forms is not None and self._forms.coverage.declared:
+            self._forms.coverage.tested = sorted(self._forms.chooser.tested)
+            coverage = msgspec.to_builtins(self._forms.coverage)
+            self._run_file.save(forms=coverage, options=self._plan.experiment.stored_options())
+
     # Step 3: record the history.
 
     async def _record_history(self, world: RealWorld, cluster: Cluster, servers: _Servers) -> None:
@@ -406,7 +422,7 @@ class Runner:
             recorder.subscribe(servers.monitor.leadership.observe)
             cluster_capabilities = cluster.capabilities(world, self._system).without(self._plan.limitations)
             async with client_paths(world, self._plan, cluster.nodes, cluster_capabilities) as (nodes, capabilities):
-                environment = Environment(world, self._system, nodes, capabilities)
+                environment = Environment(world, self._system, nodes, capabilities, self._forms)
                 self._coordinator = self._create_coordinator(environment, servers, recorder)
                 await self._run_watching_exits(self._coordinator, servers)
 
@@ -527,6 +543,9 @@ class Runner:
 
     def _save_results_of(self, coordinator: Coordinator) -> None:
         self._run_file.save(steps=msgspec.to_builtins([*coordinator.steps.values()]))
+        self._save_forms()
+        if coordinator.replica_reads is not None:
+            self._run_file.save(replica_reads=msgspec.to_builtins(coordinator.replica_reads))
         if (length_s := coordinator.extended_to_s or coordinator.stopped_after_s) is not None:
             as_run = msgspec.structs.replace(self._plan.experiment, time_limit=length_s)
             self._run_file.save(options=as_run.stored_options())

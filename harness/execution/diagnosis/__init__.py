@@ -11,3 +11,4 @@ class Check(NamedTuple):
     found: str
     hint: str = ""
     unsupported_fault: str = ""
+    is_warning: bool = False

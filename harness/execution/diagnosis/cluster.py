@@ -20,7 +20,7 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.execution.client_paths import client_paths
 from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.diagnosis import Check
-from raftstorm.harness.execution.diagnosis.operations import check_operations
+from raftstorm.harness.execution.diagnosis.operations import check_forms, check_operations, check_settings
 from raftstorm.harness.execution.diagnosis.roles import check_roles
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.log_collection import collect_logs, logs_notice
@@ -175,6 +175,11 @@ class _Diagnosis:
         async for check in check_operations(self.world, self.system, target):
             if check.ok is False and (error := last_error((await read_logs()).get(target.name, ""))):
                 check = check._replace(found=f'{check.found}; the last error in the log of {target.name} is "{error}"')
+            yield check
+        for check in [
+            *await check_forms(self.plan, self.world, [*self.nodes.values()]),
+            *await check_settings(self.world, self.system, target),
+        ]:
             yield check
         if await self._lacks_applied_index():
             found = "0 or missing in status(); with `commit` and `applied`, a run notices a follower that stays behind"

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Iterator, Mapping
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
 from contextlib import closing
 from dataclasses import replace
 from typing import Any, Final, NamedTuple
@@ -16,9 +16,12 @@ from raftstorm.harness import plugins
 from raftstorm.harness.execution.diagnosis import Check
 from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.client import NULL, Invocation
+from raftstorm.harness.plugins.forms import Unsupported
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, Refused, Registers, System, traits
 from raftstorm.harness.plugins.workload import WorkloadOptions
+from raftstorm.harness.run.config.plan import Plan
+from raftstorm.harness.run.driver.form_trials import FormTrials
 from raftstorm.harness.world import World
 
 TIMEOUT_S: Final = 10.0
@@ -123,6 +126,31 @@ async def check_operations(world: World, system: System, node: Node) -> AsyncIte
                 yield check
 
 
+async def check_forms(plan: Plan, world: World, nodes: Sequence[Node]) -> list[Check]:
+    trials = FormTrials(plan, world)
+    await trials.find_supported(nodes, timeout_s=0)
+    found = trials.coverage
+    checks = [Check("forms", None, gap.text) for gap in found.gaps()]
+    if found.unsupported:
+        checks.append(Check("unsupported forms", None, ", ".join(found.unsupported)))
+    if accepted := trials.accepted - {*found.unsupported, *found.failing}:
+        checks.append(
+            Check("forms", True, f"{len(accepted)} of {found.declared} are accepted; a run checks their results")
+        )
+    return checks
+
+
+async def check_settings(world: World, system: Any, node: Node) -> list[Check]:
+    """Asks a client which faults the servers' settings cannot survive."""
+    if not hasattr(getattr(system, "client", None), "settings_warnings"):
+        return []
+    with closing(system.connect(world, node, timeout_s=TIMEOUT_S, session="settings")) as client:
+        try:
+            return [Check("settings", None, text, is_warning=True) for text in await client.call("settings_warnings")]
+        except Exception as error:
+            return [Check("settings_warnings()", False, describe_failure(error), MUST_SUCCEED)]
+
+
 async def _try_samples(world: World, system: System, node: Node, workload: Any) -> AsyncIterator[Check]:
     """Performs a client's own operations one after another, then lets its model and checks judge the results."""
     events: list[Event] = []
@@ -184,7 +212,9 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
                     await world.sleep(REREAD_INTERVAL_S)
                     last_result = await _call(client, step, arguments, keywords)
             except Exception as error:
-                yield Check(call_text, False, describe_failure(error), MUST_SUCCEED)
+                yield Check(
+                    call_text, None if isinstance(error, Unsupported) else False, describe_failure(error), MUST_SUCCEED
+                )
                 return
             check = _check_result(call_text, last_result, step.expected)
             yield check

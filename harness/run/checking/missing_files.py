@@ -17,7 +17,9 @@ import msgspec
 
 from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
+from raftstorm.checkers.replica_agreement import ReplicaReads
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
@@ -104,6 +106,8 @@ class RunMetadata(msgspec.Struct):
     simulation: SimulationMetadata | None = None
     states: dict[str, dict[str, ReplicaSummary] | None] | None = None
     """Each node's final state, if the system reports it."""
+    replica_reads: ReplicaReads | None = None
+    forms: FormCoverage | None = None
     exits: list[ServerExit] | None = None
     """The exits of the servers, on backends where the run watched for them."""
     omitted_faults: dict[str, list[str]] = {}

@@ -59,6 +59,7 @@ from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import KINDS_BY_HARM, LOST, STALE
+from raftstorm.results.analysis.sent_requests import with_requests
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
@@ -156,6 +157,8 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     _mark_lost_in_restart(results, stored.experiment, without_premature_reads, time_limit_s, jobs)
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
+    if metadata.replica_reads is not None and not accident:
+        results.append(metadata.replica_reads.check(trusted.history))
     failed_disk = accident.disk_of if accident else None
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))
@@ -228,6 +231,8 @@ def _build_verdict(
     metadata, experiment = stored.metadata, stored.experiment
     outline = metadata.outline(experiment)
     findings = [] if outline is None else [*assess_run(stored.recording, outline)]
+    if metadata.forms is not None:
+        findings += metadata.forms.notes()
     promises = PromiseAssessment(
         results=results,
         gaps=[each for each in findings if isinstance(each, Gap)],
@@ -272,8 +277,14 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
     if remarks:
         verdict = verdict | {"remark": " ".join(remarks)}
     if not experiment.simulated:
-        verdict = with_circumstances(verdict, evidence)
+        verdict = _with_requests(with_circumstances(verdict, evidence), stored, evidence)
     return with_expected(verdict, experiment.expected, experiment.system, evidence)
+
+
+def _with_requests(verdict: dict[str, Any], stored: _StoredRun, evidence: Evidence) -> dict[str, Any]:
+    operations = [evidence.operations_at(anomaly["operations"]) for anomaly in verdict["anomalies"]]
+    plain_forms = stored.metadata.forms.plain if stored.metadata.forms else ()
+    return with_requests(verdict, stored.folder.history_path, operations, plain_forms)
 
 
 def _moved_clients(stored: _StoredRun) -> Iterator[str]:

@@ -148,6 +148,10 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         LOAD, "Vary the load, comma-separated: rereads, deletes, large-values, bursts.",
         metavar="NAMES", shown_default="none", choices=("load shape", LOAD_SHAPES),
     )] = ()
+    forms: Annotated[tuple[str, ...], Option(
+        LOAD, "The client's forms to use beside the plain ones, comma-separated: NAME, -NAME to omit one, or 'plain'.",
+        metavar="NAMES", shown_default="all", repeatable=True,
+    )] = ()
     lease_ttl: Annotated[float, Option(
         LOAD, "Time to live in the leases workload.", metavar=DURATION, limits=seconds(0.1),
     )] = 1.0
@@ -197,7 +201,8 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
         CHECKS, "Additional checkers to run, comma-separated.", metavar="NAMES", repeatable=True,
     )] = ()
     expected: Annotated[tuple[str, ...], Option(
-        CHECKS, "A known failure for searches to pass over: 'NAME [after WHAT] [containing TEXT]'. Can be repeated.",
+        CHECKS, "A known failure for searches to pass over: 'NAME [after WHAT] [with form FORM] [containing TEXT]'. "
+        "Can be repeated.",
         metavar="PATTERN", verbatim=True,
     )] = ()
     seed: Annotated[int | None, Option(

@@ -31,6 +31,7 @@ from raftstorm.harness.nemesis.upgrade import UPGRADE
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.plugins.client import READ_MODES
 from raftstorm.harness.plugins.fault import kind_names
+from raftstorm.harness.plugins.forms import ops_per_key, select_forms
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import Topology
 from raftstorm.harness.plugins.workload import owner
@@ -151,6 +152,7 @@ def read_plan(*layers: Mapping[str, Any]) -> Plan:
     experiment = _decode(options)
     backend_class = load_backend(experiment.cluster, experiment.compose)
     check(experiment, backend_class, system)
+    select_forms(system, experiment.forms)
     size = experiment.nodes if "nodes" in options else None  # with None, the backend decides
     backend = backend_class(msgspec.to_builtins(experiment) | {"nodes": size}, system)
     return _resolve(experiment, backend)
@@ -192,7 +194,7 @@ def select_plugins(options: dict[str, Any]) -> System:
 
 def _defaults_of(system: System, options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns the defaults that a system declares. They replace those of `Experiment`, which suit the bundled node."""
-    defaults: dict[str, Any] = {}
+    defaults: dict[str, Any] = {"ops-per-key": ops_per_key(system, OPTIONS["ops-per-key"].default)}
     if "workload" not in options and (workloads := default_workloads(system, options.get("read-mode"))):
         defaults["workload"] = workloads
     return defaults | {"read-mode": default_read_mode(system), "expect": traits(system).isolation}

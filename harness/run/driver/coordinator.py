@@ -28,6 +28,7 @@ from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.promises import CONVERGENCE, is_promised
+from raftstorm.checkers.replica_agreement import ReplicaReads
 from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError, HealFailed, PluginError, StartFailed
@@ -46,6 +47,7 @@ from raftstorm.harness.run.config.stated_promises import unawaited_nodes
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
+from raftstorm.harness.run.driver.form_trials import FormTrials
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.readiness import describe_nodes, wait_leader
 from raftstorm.harness.run.driver.readiness import describe_status as describe_status  # releases had it here
@@ -98,6 +100,7 @@ class Environment:
     system: System
     nodes: Sequence[Node]
     capabilities: Capabilities
+    forms: FormTrials | None = None
 
 
 class Interrupted(msgspec.Struct, frozen=True):
@@ -162,6 +165,7 @@ class Coordinator:
         self._nodes = environment.nodes
         self._client_nodes = [node for node in environment.nodes if node.name in plan.topology.client_nodes]
         self._capabilities = environment.capabilities
+        self._forms = environment.forms
         self._monitor = monitor
         monitor.unawaited = unawaited_nodes(plan)
         self._recorder = recorder
@@ -198,7 +202,14 @@ class Coordinator:
         self._real: RealSteps | None = None  # None if and only if the backend is simulated
         if not plan.backend.simulated:
             self._real = RealSteps(
-                plan, self.recovery_terms, self._world, monitor, recorder, self.interpreter, self._workload_mix
+                plan,
+                self.recovery_terms,
+                self._world,
+                monitor,
+                recorder,
+                self.interpreter,
+                self._workload_mix,
+                self._client_nodes,
             )
             if (disks := self._capabilities.disks) is not None and hasattr(disks, "accepts_writes"):
                 disks.accepts_writes = self._real.recovery.accepts_writes
@@ -234,6 +245,7 @@ class Coordinator:
             log=_log,
             backs_off_first=self._plan.backend.simulated,
             successor_step=self._workload_mix.successor_step,
+            forms=self._forms.chooser if self._forms else None,
         )
 
     def _create_steering(self, manual_faults: Mapping[str, FaultKind]) -> Controller:
@@ -308,6 +320,7 @@ class Coordinator:
     async def _run_phases(self, before_restart: Callable[[], Awaitable[bool]] | None) -> None:
         if self._real is not None and not self._is_stopped():
             await self._real.recovery.without_load(partial(self._real.recovery.before_faults, self._is_stopped))
+            await self._try_forms(self._real)
         with self._phase("main", self._experiment.time_limit):
             self._main_began_ns = self._world.now()
             await self._run_main_phase()
@@ -360,6 +373,11 @@ class Coordinator:
             self.steps[name] = PlannedStep(name, skipped=reason, harmless=True)
 
     # 1. The main phase
+
+    async def _try_forms(self, real: RealSteps) -> None:
+        if self._forms is not None and self._forms.working and self.recovery_terms.probed:
+            trials = partial(self._forms.record, self.interpreter, self._recorder, self._workload_mix, self._is_stopped)
+            await real.recovery.without_load(trials)
 
     async def _run_main_phase(self) -> None:
         nemesis_task = self._world.spawn(self._nemesis.run(self._commands), name="nemesis")
@@ -545,6 +563,10 @@ class Coordinator:
 
     # 3. The final reads
 
+    @property
+    def replica_reads(self) -> ReplicaReads | None:
+        return None if self._real is None else self._real.replica_reads
+
     async def _run_final_reads(self, phase: str) -> None:
         with self._phase(phase, read_limit_s(FINAL_READS_S, self.interpreter.keys)):
             if self._real is None:
@@ -585,13 +607,18 @@ class Coordinator:
             return "the run was interrupted"
         if not checks_passed or (self._real is None and not self.caught_up):
             return NOT_RECOVERED if self.is_stuck else "an invariant was already violated"
+        if self.replica_reads is not None and self.replica_reads.differing:
+            return "a restart could hide that the nodes have not converged"
         convergence = None if self._real is None else self._real.convergence
         if convergence is not None and (reason := convergence.reason_not_to_restart()):
             return reason
         return NOT_RECOVERED if self._exceeds_recovery_limit() else None
 
     async def _restart_all_nodes(self) -> None:
-        committed = max((status.commit for status in self._monitor.view().values() if status is not None), default=0)
+        statuses = [status for status in self._monitor.view().values() if status is not None]
+        if hasattr(self._system, "client"):  # without terms, its position may be an offset that a restart resets
+            statuses = [status for status in statuses if status.term]
+        committed = max((status.commit for status in statuses), default=0)
         with self._phase(final_restart.PHASE):
             names = [node.name for node in self._nodes]
             power_loss = any_declares(self._plan.kinds.values(), Effect.LOSES_UNSYNCED_DATA)

@@ -20,6 +20,7 @@ from typing import Final
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins.client import NULL, Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
+from raftstorm.harness.plugins.forms import CURRENT_CALL, Call, FormChooser
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source, lift
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.generator.timing import TimeLimit
@@ -56,10 +57,12 @@ class Interpreter:
         log: Log = silent,
         backs_off_first: bool = False,
         successor_step: int | None = None,
+        forms: FormChooser | None = None,
     ) -> None:
         assert concurrency >= 1
         self._world = world
         self._recorder = recorder
+        self._forms = forms
         self.concurrency: Final = concurrency
         self.successor_step: Final = successor_step
         self.backs_off_first: Final = backs_off_first
@@ -221,6 +224,8 @@ class Interpreter:
         )
         if invocation.process not in self._interjected:
             self._generator = self._generator.update(self._context(), event)
+        if self._forms is not None:
+            thread.call = Call(self._forms, self._issued, self._forms.pins.get(invocation.process))
         thread.submit(invocation)
 
     async def _drain(self) -> None:
@@ -260,7 +265,7 @@ class Interpreter:
 
     # Callbacks from the threads.
 
-    def completed(self, invocation: Invocation, completion: Completion) -> None:
+    def completed(self, invocation: Invocation, completion: Completion, call: Call | None = None) -> None:
         """Records the outcome of an invocation. The thread stays busy until `freed` is called."""
         value = invocation.value if completion.value is None else completion.value
         event = self._recorder.record(
@@ -280,7 +285,10 @@ class Interpreter:
             final=invocation.final,
             refused=completion.refused,
             probe=invocation.process in self._interjected,
+            call=call,
         )
+        if call is not None and completion.type is EventType.OK:
+            call.chooser.tested.update(call.forms)
         if invocation.process in self._interjected:
             self._interjected.remove(invocation.process)
         else:
@@ -325,6 +333,7 @@ class _Thread:
         self._factory = factory
         self._log = log
         self._client = nemesis
+        self.call: Call | None = None
         self._invocation: Invocation | None = None
         self._submitted: Future[None] = world.future()
         self._timeout_s: float | None = None
@@ -375,6 +384,8 @@ class _Thread:
             self._interpreter.close_error = error
 
     async def _do(self, invocation: Invocation) -> None:
+        if self.call is not None:
+            CURRENT_CALL.set(self.call)
         completion, healthy = await self._call(invocation)
         if completion.back_off_s and self._interpreter.backs_off_first:
             await self._world.sleep(completion.back_off_s)
@@ -398,7 +409,7 @@ class _Thread:
             return Completion(type=outcome_without_response(invocation), error=what), False
 
     async def _complete(self, invocation: Invocation, completion: Completion, retire: bool) -> None:
-        self._interpreter.completed(invocation, completion)
+        self._interpreter.completed(invocation, completion, self.call)
         self._invocation = None
         if retire:  # before the back-off, which the end of a phase may cancel
             await self.retire(self._interpreter.successor_step)

@@ -72,6 +72,9 @@ class ReadBack:
             await self._interpreter.replace_processes()
             await self._world.sleep(ROUND_PAUSE_S)
 
+    def reads_of_all_keys(self) -> Mapping[int, Sequence[Invocation]]:
+        return self._reads(self._written)
+
     def _observe(self, event: Event) -> None:
         if event.process == NEMESIS:
             return

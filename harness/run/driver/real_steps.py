@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Collection, Coroutine
+from collections.abc import Awaitable, Callable, Collection, Coroutine, Sequence
 from functools import partial
 from math import inf
 from typing import Any, Final
 
 from raftstorm.checkers.cluster.silences import RecoveryTerms
+from raftstorm.checkers.replica_agreement import ReplicaReads
 from raftstorm.harness.nemesis.nemesis import Nemesis
+from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import PreparesFinalReads, System, traits
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.convergence import Convergence, convergent_mode
@@ -18,6 +20,7 @@ from raftstorm.harness.run.driver.queue_drain import QueueDrain
 from raftstorm.harness.run.driver.read_back import ReadBack
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S, RecoveryWait
+from raftstorm.harness.run.driver.replica_reads import compare_replicas, replica_mode
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.workload_mix import WorkloadMix
 from raftstorm.harness.world import World
@@ -39,12 +42,15 @@ class RealSteps:
         recorder: Recorder,
         interpreter: Interpreter,
         mix: WorkloadMix,
+        client_nodes: Sequence[Node] = (),
     ) -> None:
         self._plan, self._terms, self._world, self._interpreter, self._mix = plan, terms, world, interpreter, mix
         self.recovery = RecoveryWait(plan, terms, world, monitor, recorder, interpreter, mix)
         self._read_back = ReadBack(world, recorder, interpreter, mix)
         self._queue_drain = QueueDrain(world, recorder, interpreter, mix)
         self.progress = ProgressWait(terms, world, monitor, recorder, interpreter, mix)
+        self._client_nodes = client_nodes
+        self.replica_reads: ReplicaReads | None = None
         self.convergence: Convergence | None = None
         """Repeats the final reads until the nodes agree. Linearizable reads need no repeating."""
         if (mode := convergent_mode(plan)) is not None:
@@ -91,6 +97,9 @@ class RealSteps:
             return
         await self._prepare(recovery.until_readable, system, run_hook)
         await self._read_and_wait(system, seconds, checked=())
+        if replica_mode(self._plan) and not recovery.unrecovered:
+            reads = self._read_back.reads_of_all_keys()
+            self.replica_reads = await compare_replicas(self._plan, self._world, self._client_nodes, reads)
         if self.progress.backlog.waiting() and not recovery.unrecovered:
             return  # that decides the verdict, and new work would restart the timing of what is missing
         checked = set(self._interpreter.keys)

@@ -15,9 +15,10 @@ from typing import Any, Self
 
 import msgspec
 
-from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.events import Event, EventType, EventWithRequests
 from raftstorm.checkers.history import encode
 from raftstorm.harness.errors import CannotRun
+from raftstorm.harness.plugins.forms import Call
 from raftstorm.results.storage.masking import mask
 
 Observer = Callable[[Event], None]
@@ -70,6 +71,7 @@ class Recorder:
         final: bool = False,
         refused: bool = False,
         probe: bool = False,
+        call: Call | None = None,
     ) -> Event:
         """Appends one event, and returns it with its index and time. Raises CannotRun if it cannot be written. The
         recorder is then closed, since the next line would follow a broken one."""
@@ -97,7 +99,11 @@ class Recorder:
             refused=refused,
             probe=probe,
         )
-        self._append(encode(event))
+        stored = event
+        if call is not None and (call.forms or call.requests):
+            fields = msgspec.structs.asdict(event)
+            stored = EventWithRequests(**fields, forms=tuple(call.forms), requests=tuple(call.requests))
+        self._append(encode(stored))
         self._index += 1
         for observe in self._observers:
             observe(event)

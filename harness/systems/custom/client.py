@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Any
+from typing import Any, Final
 
+from raftstorm.checkers.events import Request
+from raftstorm.harness.plugins.forms import Call
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.shell.server import run_beside_server
+from raftstorm.harness.systems.custom.session import shortened
 from raftstorm.harness.systems.custom.system import ClientSystem
 from raftstorm.results.storage.masking import mask
+
+MAX_REQUEST_CHARACTERS: Final = 2000
 
 
 class CommandFailed(Exception):
@@ -50,6 +55,8 @@ class Client:
     """If it is set, writes must resume within this time while any one node of a replicated role is away."""
     not_promised: Sequence[str] = ()
     """The promises that the system does not make, such as "replication@n3". See `raftstorm docs running`."""
+    excluded_forms: Sequence[str] = ()
+    """The names of the `Forms` that runs leave out, unless `--forms` names them. They may contain `*`."""
     max_value_bytes: int = 0
     """If it is set, `write` may also get ASCII strings of up to this size, which `read` must return unchanged."""
     isolation: str | None = None
@@ -82,6 +89,7 @@ class Client:
     """The harness abandons a call after this many seconds. Pass it to your library too."""
     _nodes: Mapping[str, Node] = {}
     _harness_loop: asyncio.AbstractEventLoop
+    _current_call: Call
     _resolved: frozenset[tuple[str, int]] = frozenset()
     """The addresses that `resolve` has returned."""
 
@@ -106,6 +114,19 @@ class Client:
         address = self.node.resolve(host, int(port))
         self._resolved |= {address}
         return address
+
+    def record_request(self, text: str) -> Callable[[object], None]:
+        """Adds a command or statement to the current operation's entry in the history. Call it just before sending.
+
+        It returns a function to which you may pass the response."""
+        now = self._current_call.chooser.now
+        request = Request(now(), shortened(mask(str(text), foreign=True), MAX_REQUEST_CHARACTERS))
+        self._current_call.requests.append(request)
+
+        def record_response(response: object) -> None:
+            request.response_time, request.response = now(), shortened(mask(str(response), foreign=True))
+
+        return record_response
 
     def run_command(self, command: str | Sequence[str], *, node: Node | str | None = None) -> Any:
         """Runs a command in the service's own container and returns its stdout. In an `async` method, await it.

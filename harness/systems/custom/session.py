@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.formatting.exception_text import describe_exception, package_of
+from raftstorm.harness.plugins.forms import CURRENT_CALL, Call, FormChooser
 from raftstorm.harness.plugins.install_advice import missing_library_advice
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import Transactions
@@ -39,14 +40,18 @@ MAX_MESSAGE_CHARACTERS: Final = 200
 
 
 def error_text(error: BaseException) -> str:
-    """Returns an exception's class and message for the history. Masking comes first, so that no secret is split."""
+    """Returns an exception's class and message for the history."""
     try:
         message = " ".join(mask(str(error), foreign=True).split())
     except Exception:  # the class is the user's
         message = ""
-    if (excess := len(message) - MAX_MESSAGE_CHARACTERS) > 0:
-        message = f"{message[:MAX_MESSAGE_CHARACTERS]} [{excess:,} more characters]"
-    return f"{type(error).__name__}: {encodable(message)}" if message else type(error).__name__
+    return f"{type(error).__name__}: {shortened(message)}" if message else type(error).__name__
+
+
+def shortened(masked: str, limit: int = MAX_MESSAGE_CHARACTERS) -> str:
+    """Masking must come first, so that no secret is split."""
+    excess = len(masked) - limit
+    return encodable(f"{masked[:limit]} [{excess:,} more characters]" if excess > 0 else masked)
 
 
 class NotConnected(Definite):
@@ -66,6 +71,7 @@ class ClientErrors:
     """The run's nodes, which every instance of the class can address."""
     blocked: dict[Future[Outcome], tuple[str, float]] = field(default_factory=dict)
     """The abandoned calls that have not returned, each with its node and the time at which it was abandoned."""
+    forms: FormChooser = field(default_factory=FormChooser)
 
     def describe(self, error: BaseException) -> str:
         description = describe_exception(error, self._packages() - {"raftstorm"})
@@ -95,6 +101,7 @@ class _Connection:
     client: Any = None
     connected: bool = False
     call: Future[Outcome] | None = None
+    operation: Call | None = None
 
 
 class ClientSession:
@@ -178,11 +185,15 @@ class ClientSession:
         client = connection.client = self._errors.client()
         vars(client).update(node=self._node, host=self._node.host, port=self._node.port, timeout=self._timeout_s)
         client._harness_loop, client._nodes = connection.harness_loop, self._errors.nodes
+        client._current_call = connection.operation
         if self._node.client_group:
             client._nodes = self._node.client_views[self._node.client_group]
         return client
 
     async def _run(self, connection: _Connection, method: str, function: Callable[[], Any]) -> Any:
+        connection.operation = CURRENT_CALL.get() or Call(self._errors.forms)
+        if connection.client is not None:
+            connection.client._current_call = connection.operation
         if hasattr(getattr(self._errors.client, method, None), ON_HARNESS_LOOP):
             value, error = await _outcome_of(function)
         else:

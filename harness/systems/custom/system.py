@@ -19,6 +19,7 @@ from raftstorm.harness.plugins.declarations import (
     declared_parameters,
     setting_text,
 )
+from raftstorm.harness.plugins.forms import FormChooser, select_forms
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.session import supported_workloads
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Response, Status, Traits
@@ -82,7 +83,8 @@ class ClientSystem(BaseSystem):
             self.session_class = type(self.session_class.__name__, (self.session_class,), {"delete": _delete})
         own = [plugin.name for kind, plugin in self._contributions if kind == "workload"]
         self.workloads = getattr(self, "workloads", ()) or [*supported_workloads(self, every_type=True), *own]
-        self._errors = ClientErrors(client)
+        self._plain_forms = {family: names[:1] for family, names in select_forms(self).items()}
+        self._errors = ClientErrors(client, forms=FormChooser(self._plain_forms))
         self._world: World | None = None
         self._pollers: dict[str, StatusPoller] = {}
 
@@ -108,6 +110,11 @@ class ClientSystem(BaseSystem):
 
     def use_nodes(self, nodes: Sequence[Node]) -> None:
         self._errors.nodes = {node.name: node for node in nodes}
+
+    def use_forms(self, world: World, chooser: FormChooser) -> None:
+        """Lets hooks and faults find each key in the form that this run has chosen for it."""
+        self._enter(world)
+        self._errors.forms = chooser
 
     async def before_final_reads(self, nodes: Sequence[Node]) -> None:
         await asyncio.gather(
@@ -178,7 +185,9 @@ class ClientSystem(BaseSystem):
         """Resets the state of the previous run, since one system object serves a whole series of runs."""
         if world is not self._world:
             self._world, self._pollers = world, {}
-            self._errors = ClientErrors(self._errors.client, nodes=self._errors.nodes)
+            self._errors = ClientErrors(
+                self._errors.client, nodes=self._errors.nodes, forms=FormChooser(self._plain_forms)
+            )
 
 
 async def _delete(session: ClientSession, key: str) -> Response:

@@ -1,0 +1,96 @@
+"""Recognises a protocol for which raftstorm has a client, so that `init` can write a subclass instead of a template."""
+
+from __future__ import annotations
+
+import re
+import textwrap
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final, NamedTuple
+
+from raftstorm.clients import redis_settings
+from raftstorm.harness.backends.compose import Project
+from raftstorm.harness.backends.compose.software import arguments, recognise
+from raftstorm.harness.plugins.install_advice import install_command
+from raftstorm.harness.plugins.topology import Topology
+
+MAX_CONFIG_BYTES: Final = 1 << 20
+SUBCLASS: Final = '''\
+"""The client that raftstorm uses to test this system. See `raftstorm docs {client.page}`."""
+
+from raftstorm.clients.{client.module} import {client.name}
+
+
+# A guess from the image or the port. For another protocol, see `raftstorm docs test-your-system`.
+class MySystem({client.name}):
+    client_ports = {ports}{failover}
+{warnings}{client.body}'''
+
+
+class ReadyClient(NamedTuple):
+    module: str
+    name: str
+    page: str
+    library: str
+    ports: tuple[int, ...]
+    """The protocol's usual ports. compose/software.py knows which images have them."""
+    body: str
+    """The last lines of the subclass."""
+    fails_over: str = ""
+    """A regular expression that the services' settings match if a lost leader is replaced."""
+    warnings: Callable[[Callable[[str], str | None], bool], Iterable[str]] = lambda setting, is_replicated: ()
+
+
+READY_CLIENTS: Final = (
+    ReadyClient(
+        module="redis",
+        name="Redis",
+        page="redis",
+        library="redis",
+        ports=(6379, 26379),
+        body='    # For a password, pass --param password=... To leave forms out: excluded_forms = ["*-script"]\n',
+        fails_over="sentinel|cluster",
+        warnings=redis_settings.expected_losses,
+    ),
+)
+
+
+def ready_client(project: Project, topology: Topology) -> ReadyClient | None:
+    nodes = [node for node in topology if node.clients]
+    ports = {port for node in nodes for port in (*node.client_ports[:1], recognise(project.services[node.name]).port)}
+    return next((client for client in READY_CLIENTS if ports.intersection(client.ports)), None)
+
+
+def subclass_of(
+    client: ReadyClient, project: Project, topology: Topology, ports: str, failover: str
+) -> tuple[str, list[str]]:
+    """Returns the text of system.py, and what to tell the user about it."""
+    settings = _settings_text(project, topology.client_nodes)
+
+    def setting(name: str) -> str | None:
+        values = re.findall(rf"""(?:^|[\s="']|--){name}[ =]+["']?([\w-]+)""", settings)
+        return values[-1] if values else None
+
+    warnings = list(client.warnings(setting, len(topology.client_nodes) > 1))
+    if warnings:
+        warnings.insert(0, "These limits follow from the compose file. `raftstorm doctor` asks the servers themselves.")
+    comments = "".join(f"    # {line}\n" for warning in warnings for line in textwrap.wrap(warning, 110))
+    failover = failover if re.search(client.fails_over, _settings_text(project, project.services)) else ""
+    notes = [f"system.py uses the ready-made {client.name} client. That is a guess from the image or the port."]
+    if find_spec(client.library) is None:
+        notes.append(f"It needs a library: {install_command(client.library)}")
+    return SUBCLASS.format(client=client, ports=ports, failover=failover, warnings=comments), notes + warnings
+
+
+def _settings_text(project: Project, names: Iterable[str]) -> str:
+    """Returns the services' images, mounted files, variables and commands, without comments and in lower case."""
+    parts = []
+    for service in (project.services[name] for name in names):
+        for path in (Path(volume.source or "") for volume in service.volumes):
+            with suppress(OSError, UnicodeError):
+                if path.is_file() and path.stat().st_size < MAX_CONFIG_BYTES:
+                    parts.append(re.sub("#.*", "", path.read_text("utf-8")))
+        parts += [service.image or "", *map("=".join, service.environment.items()), " ".join(arguments(service))]
+    return "\n".join(parts).lower()

@@ -1,0 +1,194 @@
+"""Forms: the equivalent ways in which a client can perform an operation, and the choice among them.
+
+A client declares *families* of forms. The first form of a family is its *plain* one. Every run has it, so that a family
+always has a form, and so that a failure can be said to need some of the others.
+
+A `FormChooser` has the forms of one run. A `Call` collects what one operation chose and sent. It reaches the client
+through `CURRENT_CALL`, so that workloads need not know about forms.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextvars import ContextVar
+from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
+from functools import partial
+from string import digits
+from typing import Any, Final, Self, overload
+
+from raftstorm.checkers.events import Request
+from raftstorm.harness import plugins
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.declarations import members
+from raftstorm.harness.plugins.generator import Rng
+from raftstorm.harness.plugins.system import Indefinite
+from raftstorm.harness.world.random_streams import stream
+
+PLAIN: Final = "plain"
+"""In `--forms`, this selects nothing but the plain forms."""
+UNSUPPORTED: Final = "unsupported"
+OPERATIONS_PER_ROUND: Final = 1000
+"""Each form should get a key within this many operations of a workload. A default run has at least twice as many."""
+MIN_OPS_PER_KEY: Final = 10
+
+Pins = Mapping[str, str]
+"""The form that an operation must use, by family. Other families then use their plain forms."""
+
+
+class Unsupported(Indefinite):
+    """The server lacks something that this form needs. At the start of a run, that leaves the form out."""
+
+    def __str__(self) -> str:
+        return f"{UNSUPPORTED}: {super().__str__()}"
+
+
+class Forms:
+    """Declares a family of equivalent forms as a class attribute. Calling it on an instance returns one of them.
+
+    `table` maps names to whatever the client needs, or is a list of names. The first is the plain form. With `per_key`,
+    the call takes a key, and always returns the same form for it. `when(client, form)` says whether a form applies
+    under the client's parameters. A subclass adds forms with `family = Base.family | {"name": form}`."""
+
+    def __init__(
+        self,
+        table: Mapping[str, Any] | Iterable[str],
+        *,
+        per_key: bool = False,
+        when: Callable[[Any, Any], bool] | None = None,
+    ) -> None:
+        if isinstance(table, str) or not isinstance(table, Iterable) or not table:
+            raise BadInput(f"Forms takes a dict of forms by name, or a list of names, not {table!r:.60}.")
+        self.table = dict(table) if isinstance(table, Mapping) else {name: name for name in table}
+        self.per_key, self.when = per_key, when
+        for position, name in enumerate(self.table):
+            if not isinstance(name, str) or not re.fullmatch(r"\w[\w.-]{,59}", name):
+                raise BadInput(f"The name of a form has up to 60 letters, digits, dots and hyphens, not {name!r:.80}.")
+            if name == PLAIN and position:
+                raise BadInput(f"Only the first form of a family may be named {PLAIN!r}.")
+
+    def __or__(self, more: Mapping[str, Any] | Iterable[str]) -> Forms:
+        return Forms(self.table | Forms(more).table, per_key=self.per_key, when=self.when)
+
+    def __set_name__(self, owner: type, name: str) -> None:
+        self.name = name
+
+    @overload
+    def __get__(self, client: None, owner: type) -> Self: ...
+    @overload
+    def __get__(self, client: object, owner: type) -> Callable[..., Any]: ...
+    def __get__(self, client: object, owner: type) -> Any:
+        return self if client is None else partial(self._choose, client)
+
+    def _choose(self, client: Any, key: str | None = None) -> Any:
+        if self.per_key != (key is not None):
+            raise TypeError(f"{self.name}() takes a key if, and only if, its Forms have per_key=True")
+        return self.table[client._current_call.choose(self.name, None if key is None else str(key))]
+
+
+def families_of(system: object) -> dict[str, Forms]:
+    client = getattr(system, "client", None)
+    declared = members(client) if isinstance(client, type) else {}
+    return {name: member for name, member in declared.items() if isinstance(member, Forms)}
+
+
+def select_forms(system: Any, entries: Sequence[str] = ()) -> dict[str, list[str]]:
+    """Returns the names that the entries of `--forms` leave in each family, the plain one first. Raises BadInput."""
+    families = families_of(system)
+    if not families:
+        if entries:
+            raise BadInput(f"--forms does not apply, because the client of {system.name} declares no forms.")
+        return {}
+    known = [name for family in families.values() for name in family.table]
+    if repeated := [name for name in known if known.count(name) > 1 and name != PLAIN]:
+        raise BadInput(f"Two families have a form named {repeated[0]!r}: rename one.")
+    named = [entry for entry in entries if not entry.startswith("-")]
+    wanted = _matching([entry for entry in named or ["*"] if entry != PLAIN], known)
+    excluded = _matching(system.client.excluded_forms, known) - set(named)
+    excluded |= _matching([entry[1:] for entry in entries if entry not in named], known)
+    selected = {}
+    for label, family in families.items():
+        names = [name for name in _applicable(family, system.client, named) if name not in excluded]
+        if not names:
+            raise BadInput(f"Every form of {label} is left out: keep at least one.")
+        selected[label] = [names[0], *(name for name in names[1:] if name in wanted)]
+    return selected
+
+
+def _applicable(family: Forms, client: type[Any], named: Sequence[str]) -> list[str]:
+    names = [name for name, form in family.table.items() if family.when is None or family.when(client(), form)]
+    if ruled_out := [name for name in named if name in family.table and name not in (*names, PLAIN)]:
+        raise BadInput(f"The form {ruled_out[0]} does not apply with these parameters: remove it from --forms.")
+    return names
+
+
+def _matching(patterns: Iterable[str], known: list[str]) -> set[str]:
+    found = set()
+    for pattern in [patterns] if isinstance(patterns, str) else patterns:
+        if not (matches := {name for name in known if fnmatchcase(name, str(pattern))}):
+            raise plugins.unknown("form", str(pattern), known)
+        found |= matches
+    return found
+
+
+def narrowed(entries: Sequence[str], names: Iterable[str]) -> list[str]:
+    """Returns `--forms` for a run with only some of the forms. What was left out stays so, since it may be plain."""
+    return [*(list(names) or [PLAIN]), *(entry for entry in entries if entry.startswith("-"))]
+
+
+def ops_per_key(system: object, usual: int) -> int:
+    """Shortens the life of keys, so that each form which lasts as long as its key is soon used."""
+    sizes = [len(family.table) for family in families_of(system).values() if family.per_key]
+    return min([usual, *(max(MIN_OPS_PER_KEY, OPERATIONS_PER_ROUND // size) for size in sizes)])
+
+
+@dataclass
+class FormChooser:
+    """Chooses among the forms that one run uses."""
+
+    names: Mapping[str, Sequence[str]] = field(default_factory=dict)
+    """By family, the plain form first."""
+    seed: int = 0
+    now: Callable[[], int] = lambda: 0
+    pins: dict[int | str, Pins] = field(default_factory=dict)
+    """For each process that is trying a particular form."""
+    tested: set[str] = field(default_factory=set)
+    """The forms that an operation of the history has used with success."""
+    _of_key: dict[tuple[str, str], str] = field(default_factory=dict)
+
+    def of_key(self, family: str, key: str, pinned: str | None) -> str:
+        """Numbered keys take all forms in turn. Each round has another order, so that families combine freely."""
+        if (family, key) not in self._of_key:
+            names, prefix = self.names[family], key.rstrip(digits)
+            rounds, turn = divmod(int(key.removeprefix(prefix) or 0), len(names))
+            order = stream(self.seed, f"forms {family} {prefix} {rounds}").sample(names, len(names))
+            self._of_key.setdefault((family, key), pinned or order[turn])
+        return self._of_key[family, key]
+
+
+@dataclass(slots=True)
+class Call:
+    """What one operation has chosen and sent. The client's thread may still add to it after a timeout."""
+
+    chooser: FormChooser
+    number: int = 0
+    pins: Pins | None = None
+    families: dict[str, None] = field(default_factory=dict)
+    forms: dict[str, None] = field(default_factory=dict)
+    requests: list[Request] = field(default_factory=list)
+    _rng: Rng | None = None
+
+    def choose(self, family: str, key: str | None) -> str:
+        names = self.chooser.names[family]
+        name = None if self.pins is None else self.pins.get(family, names[0])
+        if key is not None:
+            name = self.chooser.of_key(family, key, name)
+        elif name is None:
+            self._rng = self._rng or Rng(self.chooser.seed, self.number)
+            name = names[self._rng.below(len(names))]
+        self.families[family] = self.forms[name] = None
+        return name
+
+
+CURRENT_CALL: Final[ContextVar[Call | None]] = ContextVar("call", default=None)

@@ -1,0 +1,366 @@
+"""A client for servers that speak Redis's protocol: one server, replicas, Sentinel or Cluster.
+
+All commands of an operation use one connection, which is never reopened midway. Otherwise a later command could reach a
+server that lacks the scratch key of an earlier one, and succeed without effect.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import time
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
+from functools import cache
+from secrets import token_hex
+from typing import Any, Final
+
+from redis import Connection, exceptions
+from redis.crc import key_slot
+
+from raftstorm.client import Client, Definite, Forms, Indefinite, NotLeader, Status, Unsupported, fault, parameter
+from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form
+from raftstorm.clients.redis_settings import expected_losses
+
+__all__ = ["Form", "Redis"]
+
+Address = tuple[str, int]
+
+PAD: Final = "p" * 100
+CONSTANTS: Final = {"PAD": PAD, "LONG": str(5 * 365 * 86_400), "FAR": "4102444800"}
+DELETED: Final = "deleted"
+"""Stands for a deleted register on a server without DEL."""
+SLEEP_S: Final = 0.03
+_REJECTIONS: Final = (
+    *(exceptions.BusyLoadingError, exceptions.ClusterDownError, exceptions.TryAgainError),
+    *(exceptions.OutOfMemoryError, exceptions.AskError, exceptions.ReadOnlyError),
+)
+_REJECTION_CODES: Final = ("MISCONF ", "NOREPLICAS ", "BUSY ")
+"""A server gives all of these errors before it executes a command."""
+_UNSUPPORTED: Final = re.compile(
+    r"unknown|syntax|wrong number|unsupported|not (supported|implemented|allowed)|disabled|no permissions", re.I
+)
+
+
+class _Redirected(Definite):
+    """Another node of a cluster has the key's slot, or is importing it."""
+
+    def __init__(self, error: exceptions.AskError) -> None:
+        super().__init__(f"redirected: {error}")
+        self.host, self.port, self.is_moved = error.host, error.port, isinstance(error, exceptions.MovedError)
+
+
+class Redis(Client):
+    """Subclass it to add forms, a set-up step or promises. See `raftstorm docs redis`."""
+
+    client_ports: Sequence[int] = (6379,)
+    read_modes: Sequence[str] = ("linearizable", "stale")
+    sentinel_port = 26379
+
+    username = parameter("")
+    password = parameter("")
+    sentinel_password = parameter("")
+    prefix = parameter("raftstorm:")
+
+    registers = Forms(REGISTERS, per_key=True)
+    sets = Forms(SETS, per_key=True)
+    counters = Forms(COUNTERS, per_key=True)
+
+    # Connections
+
+    def connect(self) -> None:
+        self._connections: dict[Address, Any] = {}
+        self._sentinel = self._find_sentinel()
+        info = self.info()
+        self._is_cluster = info.get("cluster_enabled") == "1"
+        self._has_roles = "role" in info and len(self.nodes) > 1 and not self._is_cluster
+
+    def close(self) -> None:
+        for connection in list(self._connections.values()):
+            connection.disconnect()
+
+    def open_connection(self, host: str, port: int, /, **options: Any) -> Any:
+        """Returns a connection of redis-py. Override it for TLS."""
+        return Connection(host, port, **options)  # type: ignore[no-untyped-call]
+
+    def command(self, *words: object, address: Address | None = None) -> Any:
+        """Sends one command, by default to this client's own node, and returns the raw reply."""
+        connection = self._connection(address or (self.host, self.port))
+        connection.send_command(*words)
+        return connection.read_response()
+
+    def info(self, *section: str, address: Address | None = None) -> dict[str, str]:
+        """Returns the fields of INFO, or none if the server lacks that command."""
+        try:
+            return dict(re.findall(r"(?m)^(\w+):(.*?)\r?$", str(self.command("INFO", *section, address=address))))
+        except exceptions.ResponseError:
+            return {}
+
+    def _connection(self, address: Address) -> Any:
+        if address not in self._connections:
+            login = {"username": self.username or None, "password": self.password or None}
+            if address == self._sentinel:
+                login = {"password": self.sentinel_password or None}
+            options = {"protocol": 2, "decode_responses": True, "encoding_errors": "backslashreplace"}
+            connection = self.open_connection(*address, socket_timeout=self.timeout, **login, **options)
+            try:
+                connection.connect()
+            except exceptions.RedisError as error:
+                raise Definite(f"not-sent: {error}") from error
+            self._connections[address] = connection
+        return self._connections[address]
+
+    def _find_sentinel(self) -> Address | None:
+        """Returns this node's own Sentinel. Separate ones are shared out among the nodes."""
+        sentinels = {}
+        for name, node in self.nodes.items():
+            with suppress(LookupError):
+                sentinels[name] = node.client_endpoint(self.sentinel_port)
+        if self.node.name in sentinels or not sentinels:
+            return sentinels.get(self.node.name)
+        return [*sentinels.values()][[*self.nodes].index(self.node.name) % len(sentinels)]
+
+    def _leader(self) -> Address:
+        """Returns the address that Sentinel names, or else this node's. Raises NotLeader if that is a replica's."""
+        try:
+            address = self.host, self.port
+            if self._sentinel is not None:
+                master = self._monitored_master()
+                address = self.resolve(master["ip"], master["port"])
+            self._require_leader(address)
+        except exceptions.RedisError as error:
+            raise Definite(f"not-sent: {error}") from error
+        return address
+
+    def _monitored_master(self) -> dict[str, str]:
+        fields = self.command("SENTINEL", "MASTERS", address=self._sentinel)[0]
+        return dict(zip(fields[::2], fields[1::2], strict=True))
+
+    def _require_leader(self, address: Address) -> None:
+        if self._has_roles and _is_replica(self.info("replication", address=address)):
+            raise NotLeader("replica")
+
+    # Operations
+
+    def read(self, key: str, mode: str = "linearizable") -> Any:
+        reply = _only(self._read(self.registers(key).read, key, mode))
+        return None if reply == DELETED else _number(reply)
+
+    def write(self, key: str, value: int) -> None:
+        self.perform(self.registers(key).update, key, value)
+
+    def delete(self, key: str) -> None:
+        form = self.registers(key)
+        try:
+            self.perform(form.remove, key)
+        except Unsupported:
+            if (form.read, form.remove) != ("GET K", "DEL K"):
+                raise
+            self.perform("SET K V", key, DELETED)
+
+    def set_read(self, key: str, mode: str = "linearizable") -> list[Any]:
+        elements: list[Any] = []
+        for item in self._read(self.sets(key).read, key, mode) or ():
+            action, element = item[1] if isinstance(item, list) else ("add", item)  # a stream is a log of changes
+            elements = [*elements, element] if action == "add" else [each for each in elements if each != element]
+        return [_number(element) for element in elements if element != PAD]
+
+    def set_add(self, key: str, element: int) -> None:
+        self.perform(self.sets(key).update, key, element)
+
+    def set_remove(self, key: str, element: int) -> None:
+        self.perform(self.sets(key).remove, key, element)
+
+    def counter_read(self, key: str, mode: str = "linearizable") -> Any:
+        reply = _only(self._read(self.counters(key).read, key, mode))
+        return 0 if reply is None else _number(reply)
+
+    def counter_add(self, key: str, amount: int) -> None:
+        self.perform(self.counters(key).update, key, amount)
+
+    def _read(self, commands: str, key: str, mode: str) -> Any:
+        if mode == "linearizable":
+            reply = self._follow(address := self._leader(), commands, key)
+            self._require_leader(address)  # it may have been demoted in between
+            return reply
+        if self._is_cluster:
+            self.command("READONLY")
+        try:
+            return self._send((self.host, self.port), commands, key)
+        except _Redirected as error:
+            raise NotLeader("another shard") from error
+        finally:
+            if self._is_cluster:
+                self.command("READWRITE")
+
+    def perform(self, commands: str, key: str, value: object = "") -> Any:
+        """Sends the commands of a form to the key's leader, and returns the last reply."""
+        return self._follow(self._leader(), commands, key, value)
+
+    def _follow(self, address: Address, commands: str, key: str, value: object = "") -> Any:
+        for _ in range(2):  # MOVED may be followed by ASK
+            try:
+                return self._send(address, commands, key, value)
+            except _Redirected as redirect:
+                address = self.resolve(redirect.host or self.node.name, redirect.port)
+                if not redirect.is_moved:
+                    self.command("ASKING", address=address)
+        return self._send(address, commands, key, value)
+
+    def _send(self, address: Address, commands: str, key: str, value: object = "") -> Any:
+        name = self._key(key)
+        names = {**CONSTANTS, "K": name, "T": f"{name}:{token_hex(6)}", "V": str(value), "WIDE": f"{value:<100}"}
+        replies: list[Any] = []
+        self._connection(address)
+        for step, expected in _parse(commands):
+            if step == ["SLEEP"]:
+                time.sleep(SLEEP_S)
+                continue
+            words = [names.get(word, word) for word in step]
+            record_response = self.record_request(" ".join(f'"{word}"' if " " in word else word for word in words))
+            try:
+                replies.append(reply := _without_errors(self.command(*words, address=address)))
+            except exceptions.RedisError as error:
+                record_response(f"{type(error).__name__}: {error}")
+                is_first = len(replies) == commands.startswith("MULTI")  # which has no effect of its own
+                if replies:
+                    self._connections.pop(address).disconnect()  # discards an open MULTI
+                raise _classified(error, is_first=is_first) from error
+            record_response("(nil)" if reply is None else reply)
+            if expected and str(_only(reply)) != names.get(expected, expected):
+                raise Indefinite(f"unexpected-reply: {words[0]} returned {reply}")
+        return replies[-1]
+
+    def _key(self, key: str) -> str:
+        return f"{self.prefix}{{{key}}}"
+
+    # Roles
+
+    def status(self) -> Status | dict[str, Status] | None:
+        info = self.info()
+        if info.get("loading") == "1":
+            return None
+        status = Status(role="follower" if _is_replica(info) else "leader")
+        if (offset := info.get("slave_repl_offset" if _is_replica(info) else "master_repl_offset", "")).isdigit():
+            # The offset of a replica without a link may be from an earlier history, so it counts as behind any other.
+            position = 1 if info.get("master_link_status") == "down" else int(offset) + 2
+            status = Status(role=status.role, commit=position, applied=position)
+        if not self._is_cluster:
+            return status
+        if "cluster_state:ok" not in self.command("CLUSTER", "INFO"):
+            return None
+        members = self._members()
+        own = next(fields for fields in members.values() if "myself" in fields[2])
+        return dict.fromkeys(_slot_ranges(members.get(own[3], own))[:1], status)
+
+    def group_of(self, key: str) -> str | None:
+        """A shard is named after its first range of slots, which is the same in every run."""
+        slot = key_slot(self._key(key).encode())
+        for ranges in map(_slot_ranges, self._members().values()) if self._is_cluster else ():
+            if any(int(each.split("-")[0]) <= slot <= int(each.split("-")[-1]) for each in ranges):
+                return ranges[0]
+        return None
+
+    def _members(self) -> dict[str, list[str]]:
+        """Returns the fields of CLUSTER NODES by id: id, address, flags and primary, and slots from the ninth on."""
+        return {line.split()[0]: line.split() for line in self.command("CLUSTER", "NODES").splitlines()}
+
+    def settings_warnings(self) -> Iterator[str]:
+        def setting(name: str) -> str | None:
+            with suppress(exceptions.ResponseError, IndexError):
+                return str(self.command("CONFIG", "GET", name)[1])
+            return None
+
+        if setting("appendonly") is None:
+            yield "The server does not show Redis's settings, so check which faults its own can survive."
+        else:
+            yield from expected_losses(setting, self.info().get("connected_slaves", "0") != "0")
+
+    # Faults. Not every server has these commands, so only searches use them unasked.
+
+    @fault(effects=[], opt_in=True)
+    def snapshot(self) -> Any:
+        return self._administer("BGSAVE")
+
+    @fault(effects=[], opt_in=True)
+    def rewrite_log(self) -> Any:
+        return self._administer("BGREWRITEAOF")
+
+    @fault(effects=[], target="leader", opt_in=True)
+    def switchover(self) -> bool:
+        if self._is_cluster:
+            own = self.command("CLUSTER", "MYID")
+            replicas = [fields[1].partition("@")[0] for fields in self._members().values() if fields[3] == own]
+            if not replicas:
+                return False
+            self._administer("CLUSTER", "FAILOVER", address=self.resolve(*replicas[0].rsplit(":", 1)))
+        elif self._sentinel is not None:
+            return self._switch_through_sentinel()
+        else:
+            self._administer("FAILOVER", "TIMEOUT", 2000)
+        return self._soon(lambda: _is_replica(self.info("replication")))
+
+    def _switch_through_sentinel(self) -> bool:
+        before = self._monitored_master()
+        self._administer("SENTINEL", "FAILOVER", before["name"], address=self._sentinel)
+        return self._soon(lambda: self._monitored_master()["config-epoch"] != before["config-epoch"])
+
+    def _soon(self, condition: Callable[[], bool]) -> bool:
+        deadline_s = time.monotonic() + self.timeout / 2
+        while not (holds := condition()) and time.monotonic() < deadline_s:
+            time.sleep(SLEEP_S)
+        return holds
+
+    def _administer(self, *words: object, address: Address | None = None) -> Any:
+        try:
+            return self.command(*words, address=address)
+        except exceptions.ResponseError as error:
+            raise Definite(str(error)) from error
+
+
+@cache
+def _parse(commands: str) -> list[tuple[list[str], str]]:
+    """Returns the words of each command, with the reply that it requires. A quoted script may contain semicolons."""
+    steps = filter(None, map(shlex.split, re.findall(r"""(?:"[^"]*"|'[^']*'|[^;])+""", commands)))
+    return [(words[:-2], words[-1]) if "=>" in words else (words, "") for words in steps]
+
+
+def _classified(error: exceptions.RedisError, *, is_first: bool) -> Exception:
+    """After a form's first command, the operation may have taken effect, whatever the error."""
+    text = f"{type(error).__name__}: {error}"
+    if is_first and isinstance(error, exceptions.AskError):
+        return _Redirected(error)
+    if isinstance(error, _REJECTIONS) or str(error).startswith(_REJECTION_CODES):
+        definite = NotLeader if isinstance(error, exceptions.ReadOnlyError) else Definite
+        return definite(text) if is_first else Indefinite(text)
+    if isinstance(error, exceptions.ResponseError) and _UNSUPPORTED.search(str(error)):
+        return Unsupported(str(error).partition(", with args")[0])
+    return Indefinite(text)
+
+
+def _without_errors(reply: Any) -> Any:
+    """EXEC succeeds even if its commands fail."""
+    for item in reply if isinstance(reply, list) else ():
+        if isinstance(item, Exception):
+            raise item
+    return reply
+
+
+def _only(reply: Any) -> Any:
+    return reply[0] if isinstance(reply, list) and len(reply) == 1 else reply
+
+
+def _number(reply: Any) -> Any:
+    """Anything but an integer stays as it is, for the checkers to report."""
+    with suppress(TypeError, ValueError):
+        if float(reply).is_integer():
+            return int(float(reply))
+    return reply
+
+
+def _is_replica(info: dict[str, str]) -> bool:
+    return info.get("role") in ("slave", "replica")
+
+
+def _slot_ranges(member: list[str]) -> list[str]:
+    return [field for field in member[8:] if not field.startswith("[")]  # brackets mark a slot that is migrating
