@@ -75,7 +75,8 @@ def assess_run(recording: Recording, run: RunOutline) -> Iterator[CoverageNote]:
         yield Gap("omitted-workloads", text, count=len(omitted))
     for reason, kinds in run.omitted_faults.items():
         yield Gap("omitted-faults", f"The run had no {' or '.join(kinds)} faults, because {reason}.")
-    yield from _failovers(recording, run)
+    if len(run.roles or run.client_nodes) != 1:  # another node could take over
+        yield from _failovers(recording, run)
     yield from assess_changes(recording.history.nemesis)
     yield from _outage(recording.history, run, is_overdue)
     delay = run.delay
@@ -183,7 +184,7 @@ def _nodes_reached(recording: Recording, run: RunOutline, silent: Collection[str
         gaps.append(_unreached_gap(unreached, error, run))
     if unused:
         gaps.append(Gap("unused-nodes", f"No client used {', '.join(unused)}. Raise --concurrency.", count=len(unused)))
-    gaps += _nodes_without_data({node: requests_to[node] for node in rejecting})
+    gaps += _nodes_without_data({node: requests_to[node] for node in rejecting}, run)
     gaps += _refusing_nodes(recording, run, {node: requests_to[node] for node in serving}, silent)
 
     every_node = "every node" if running <= set(run.client_nodes) else "every node that serves them"
@@ -224,11 +225,12 @@ def _longest_absence(node: str, by_second: Mapping[int, set[str]], hanging: set[
     return max((list(seconds) for is_reached, seconds in periods if not is_reached), key=len, default=[])
 
 
-def _nodes_without_data(rejected: Mapping[str, Sequence[Operation]]) -> Iterator[Gap]:
+def _nodes_without_data(rejected: Mapping[str, Sequence[Operation]], run: RunOutline) -> Iterator[Gap]:
     for node, requests in rejected.items():
         if failed := [op for op in requests if op.invoke.final and not is_redirected(op)]:
             text = f"The final reads waited in vain for {node} ({_commonest_error(failed)})."
-            yield Gap("unread-nodes", f"{text} If it holds no data, set {withdrawal_line(CONVERGENCE, [node])}.")
+            line = withdrawal_line(CONVERGENCE, [node], has_class=run.recovery is None or run.recovery.has_class)
+            yield Gap("unread-nodes", f"{text} If it holds no data, set {line}.")
 
 
 def _has_answered(requests: Sequence[Operation], *, is_running: bool) -> bool:
@@ -324,7 +326,8 @@ def _long_vacancies(recording: Recording, run: RunOutline, remedy: str) -> dict[
     history, gaps = recording.history, {}
     for vacancy in longest_vacancies(history.operations, injected_faults(history.nemesis), recording.statuses):
         if vacancy.seconds >= LONG_OUTAGE_S:
-            setting = "--max-outage" if vacancy.group or run.simulated else "failover_timeout_s"
+            limit = "--failover-timeout" if run.recovery and not run.recovery.has_class else "failover_timeout_s"
+            setting = "--max-outage" if vacancy.group or run.simulated else limit
             where = f" in group {vacancy.group}" if vacancy.group else ""
             text = (
                 f"No node was seen to take over{where} while the leader {vacancy.leader} was away for "

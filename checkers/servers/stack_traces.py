@@ -287,6 +287,21 @@ _SEVERE: Final = re.compile(
 """The severity of an error, in the common formats of logs."""
 
 
+_FATAL: Final = re.compile(
+    r"\b(?:FATAL|PANIC|CRIT(?:ICAL)?|FTL|EMERG?)\b"
+    r'|(?:\[|level=|"level": ?")(?:fatal|panic|crit|emerg)|"s":"F"| [CF] \| | F> |^F\d{4} '
+)
+_ERROR: Final = re.compile(r'\bERR(?:OR)?\b|(?:\[|level=|"level": ?")error|"s":"E"| E \| | E> |^E\d{4} ')
+_WARNING: Final = re.compile(r'\b(?:WARN(?:ING)?|WRN)\b|(?:\[|level=|"level": ?")[Ww]arn|"s":"W"| W \| | W> |^W\d{4} ')
+FATAL_SEVERITY: Final = 3
+
+
+def severity(line: str) -> int:
+    """Returns 3 for a fatal error, 2 for an error, 1 for a warning, and 0 for any other line."""
+    levels = enumerate((_WARNING, _ERROR, _FATAL), start=1)
+    return max((level for level, marker in levels if marker.search(line, 0, MAX_PARSED_CHARACTERS)), default=0)
+
+
 def logged_error(line: str) -> Crash | None:
     """Returns the message of a line that was logged as an error, without its timestamp."""
     with suppress(msgspec.MsgspecError, UnicodeError, RecursionError):  # if it is not JSON, read it as plain text
@@ -297,7 +312,7 @@ def logged_error(line: str) -> Crash | None:
             return Crash(message, str(record.get("caller", "")))
         return None
     level = _SEVERE.search(line)
-    return Crash(line[level.end() :].strip()) if level else None
+    return Crash(line[level.end() :].removeprefix(" ** ").strip()) if level else None
 
 
 def _without_cut_field(line: str) -> str:
@@ -414,7 +429,14 @@ def _last_logged_java_exception(lines: Sequence[str]) -> Crash | None:
 
 
 def _last_error_line(lines: Sequence[str]) -> Crash | None:
-    """Returns the error in the last line or just before it. One without a severity may precede only a farewell."""
+    """Returns a fatal error near the end, or else the error in the last line or just before it.
+
+    One without a severity may precede only a farewell."""
+    for start in range(-1, -min(len(lines), MAX_TRAILING_LINES) - 1, -1):
+        if severity(lines[start]) == FATAL_SEVERITY:
+            if start < -1 and not last_words(lines[: start + 1]):  # it has survived that before, as PostgreSQL does
+                break
+            return (logged_error(lines[start]) or Crash(_LINE_PREFIX.sub("", lines[start])))._replace(start=start)
     last, *earlier = reversed(lines[-MAX_FAREWELL_LINES - 1 :])
     errors = [logged_error(last), _complaint(last), *map(logged_error, earlier)]
     if _FAREWELL.search(last):

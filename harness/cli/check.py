@@ -313,4 +313,4 @@ def report(run: str, results: Path) -> None:
             echo(str(write_search_page(open_search(search))))
             return
     folder: RunFolder = find(results, run)
-    echo(str(render(folder.path)))
+    echo(str(render(folder.path, is_running=folder.is_in_progress())))

@@ -37,7 +37,7 @@ from raftstorm.results.storage.store import RunFolder
 
 USUAL_OPTIONS: Final = (
     *("compose", "system", "param", "workload", "nemesis", "schedule"),
-    *("time-limit", "rate", "seed", "runs", "name", "json"),
+    *("cluster", "nodes", "bug", "time-limit", "rate", "seed", "runs", "name", "json"),
 )
 _WORST_FIRST: Final = (Verdict.INVALID, Verdict.UNKNOWN, Verdict.VALID)
 

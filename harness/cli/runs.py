@@ -60,7 +60,7 @@ def _date(context: click.Context, parameter: click.Parameter, given: str | None)
 def runs(text: tuple[str, ...], results: Path, as_json: bool, **filters: Any) -> None:
     """List stored runs, newest last.
 
-    With TEXT, list only runs that contain all of its words in an anomaly, their name or a comment.
+    With TEXT, list only runs that contain all of its words in their summary, an anomaly, a note or a comment.
     """
     terms = [f'"{term}"' if " " in term else term for term in text]  # an argument of several words is a phrase
     wanted = Filters(text=" ".join(terms), **filters)

@@ -52,8 +52,8 @@ class DataCopy:
                 if not self.admits(name, sum(map(len, chunks.values()))):
                     return
             self._write(name, chunks, entry.size)
-        else:
-            self.omitted[name] = "was there before the run" if entry.isreg() else "a link or a special file"
+        elif not entry.isdev():  # a socket, a pipe or a device holds no data
+            self.omitted[name] = "was there before the run" if entry.isreg() else "a link"
 
     def _write(self, name: str, chunks: dict[int, bytes], size: int) -> None:
         """The zeros between the chunks, such as preallocated space, stay holes and do not count."""
@@ -93,11 +93,11 @@ async def _read_through_shell(node: Node, copy: DataCopy) -> None:
     found = await node.control.run(f"find {shlex.quote(node.layout.data)}/ -mindepth 1 -printf '%s %y %P\\0'")
     entries = (entry.split(" ", 2) for entry in found.stdout.split("\0")[:-1])
     for size, kind, name in sorted((int(size), kind, name) for size, kind, name in entries):
-        if kind != "f":
+        if kind in ("d", "l"):
             entry = TarInfo(name)
             entry.type = DIRTYPE if kind == "d" else SYMTYPE
             copy.add(name, (entry, None))
-        elif copy.admits(name, size):
+        elif kind == "f" and copy.admits(name, size):
             try:
                 copy.add(name, await node.control.read_file(f"{node.layout.data}/{name}"))
             except CannotRun:

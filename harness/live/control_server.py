@@ -21,6 +21,7 @@ import msgspec
 
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.live.control_socket import MAX_REQUEST_BYTES
+from raftstorm.harness.live.recent_timeline import RecentTimeline
 from raftstorm.harness.world.real import start_background
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.phase_names import phase_label
@@ -63,6 +64,7 @@ class ControlServer:
         self._listener: socket.socket | None = None
         self._subscribers: set[asyncio.StreamWriter] = set()
         self._past: deque[msgspec.Raw] = deque(maxlen=MAX_PAST_EVENTS)
+        self._timeline = RecentTimeline()
         self._failures: list[Mapping[str, Any]] = []
         self._client_tasks: set[asyncio.Task[None]] = set()
         self._handler: CommandHandler | None = None
@@ -110,6 +112,7 @@ class ControlServer:
         if event["event"] in FAILURE_LABELS and len(self._failures) < MAX_FAILURES:
             self._failures.append(event)
         keep = event["event"] != "status"
+        self._loop.call_soon_threadsafe(self._timeline.observe, event)
         self._loop.call_soon_threadsafe(self._broadcast, _encode(event), keep)
 
     # Called on the server's thread.
@@ -197,7 +200,8 @@ class ControlServer:
     async def _dispatch(self, words: Sequence[str], writer: asyncio.StreamWriter) -> Mapping[str, Any]:
         if list(words) == ["watch"]:
             self._subscribers.add(writer)
-            return {"text": self._phase, "phase": self._phase, "run": self._folder.name, "past": list(self._past)}
+            earlier = {"past": list(self._past), "timeline": self._timeline.events, "status": self._timeline.status}
+            return {"text": self._phase, "phase": self._phase, "run": self._folder.name, **earlier}
         response = await self._execute(words)
         if list(words) == ["status"] and self._failures:
             lines = [f"{FAILURE_LABELS[event['event']]}: {event['text']}" for event in self._failures]

@@ -6,6 +6,7 @@ table's name and the choices that vary, as in reads/register+bank/partition+kill
 
 from __future__ import annotations
 
+import os
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
@@ -22,6 +23,7 @@ from raftstorm.harness.exploring.trial import DEFAULTS, Outcome
 from raftstorm.harness.plugins.declarations import setting_text
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import OWN_PLUGINS
 from raftstorm.harness.run.provenance import repository_root
 from raftstorm.harness.schedules import Script
@@ -173,7 +175,18 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
             plan.experiment, node_source=options["node-source"], bug=options.get("bug")
         )
         return Cell(name, experiment, plan.script, runs, seed, canary, source_error)
+    if not canary and (own := _node_in_checkout(plan, folder)):
+        return _create_cell(name, {**table, "node-source": os.path.relpath(own, folder.resolve())}, folder, canary)
     return Cell(name, plan.experiment, plan.script, runs, seed, canary, inputs=tuple(plan.backend.inputs()))
+
+
+def _node_in_checkout(plan: Plan, folder: Path) -> Path | None:
+    """Returns the copy of the installed node that the configuration's repository has. CI is there to test that one."""
+    installed = traits(plan.system).source_directory
+    if installed is None or plan.experiment.node_source or plan.experiment.node_command:
+        return None
+    own = (repository_root(folder) or folder.resolve()) / installed.name
+    return own if own.resolve() != installed.resolve() and any(own.glob("*.py")) else None
 
 
 def _source_error(options: Mapping[str, Any]) -> str | None:

@@ -20,6 +20,7 @@ import shutil
 import signal
 import subprocess
 import time
+from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -233,6 +234,11 @@ def _execute_search(run: PlannedRun, search: Search, should_abort: Callable[[], 
     try:
         entries = _search_entries(run, search, child, outcomes)
         entries[0] = msgspec.structs.replace(entries[0], survey=_survey(child))
+        if outcomes and child.exit_code in VERDICT_EXIT_CODES:
+            counts = Counter(Outcome.INVALID if each.expected else Outcome(each.verdict.value) for each in outcomes)
+            entries = [
+                msgspec.structs.replace(each, searched={} if n else dict(counts)) for n, each in enumerate(entries)
+            ]
     except (OSError, msgspec.MsgspecError, StoreError, BadInput) as error:
         entries = [error_entry(run, f"the search cannot be read: {error}")]
     finally:

@@ -16,8 +16,8 @@ from rich.table import Table
 from rich.text import Text
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
-from raftstorm.harness.nemesis.fault_arguments import EXACT
 from raftstorm.harness.run.checking.time_budgets import KEY_PROGRESS
+from raftstorm.results.model.fault_intervals import place_text, size_text
 from raftstorm.results.storage.phase_names import phase_label
 from raftstorm.results.storage.sanitize import for_terminal, printable
 
@@ -81,10 +81,8 @@ class Progress:
         if event.fault is None or event.type is not EventType.OK or not isinstance(event.value, dict):
             return
         if event.value.get("action") == "begin":
-            variant = event.value.get("variant", "")
-            if variant == EXACT:  # a scheduled or manual fault, whose variant says nothing
-                variant = ",".join(map(str, event.value.get("targets", ())))
-            self.faults[event.fault] = f"{event.f} {variant}".strip()
+            place = place_text(event.value).replace(" | ", " / ")  # bars separate the parts of the line
+            self.faults[event.fault] = " ".join(filter(None, (event.f, place, size_text(event.value))))
         else:
             self.faults.pop(event.fault, None)
 

@@ -27,7 +27,7 @@ from raftstorm.results.analysis.failure_signature import (
     merge_groups,
     restore_groups,
 )
-from raftstorm.results.index import FailureStats, Filters
+from raftstorm.results.index import Entry, FailureStats, Filters
 from raftstorm.results.nightly import text_summary
 from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
 from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
@@ -108,10 +108,12 @@ class SearchedBug:
 def failure_list(request: Request) -> Response:
     """Lists each bug once: in the row of the searches that found it, or else as a group of symptoms."""
     store: RunStore = request.app.state.store
+    catching_up = not store.refresh()
     nightly = store.nightly_results()
     searched_bugs = _searched_bugs(store)
     other_groups = []
-    for group in _groups_in_runs_and_nights(store, nightly):
+    groups, titles = _groups_in_runs_and_nights(store, nightly)
+    for group in groups:
         same_bugs = [bug for bug in searched_bugs if bug.is_same(group.clearest.failure)]
         if same_bugs:
             same_bugs[0].elsewhere.append(group.clearest)
@@ -126,17 +128,29 @@ def failure_list(request: Request) -> Response:
         groups=other_groups,
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
+        titles=titles,
+        catching_up=catching_up,
     )
 
 
-def _groups_in_runs_and_nights(store: RunStore, nightly: Sequence[NightlyResult]) -> list[Group]:
+def _groups_in_runs_and_nights(
+    store: RunStore, nightly: Sequence[NightlyResult]
+) -> tuple[list[Group], dict[Failure, str]]:
     with store.index() as index:
         in_runs = index.failures()
         failed_runs = index.runs(Filters(verdict=Verdict.INVALID))
-    bugs = [bug for run in failed_runs for bug in restore_groups(run.failures)]
-    for result in nightly:
-        bugs += [bug for run in result.runs for bug in run.groups]
-    return _group_by_bug(_merge(in_runs, failure_histories(nightly)), merge_groups(bugs))
+    bugs = _bugs_in(failed_runs, nightly)
+    return _group_by_bug(_merge(in_runs, failure_histories(nightly)), merge_groups(bugs)), _titles(bugs)
+
+
+def _bugs_in(runs: Sequence[Entry], nightly: Sequence[NightlyResult]) -> list[FailureGroup]:
+    of_nights = [bug for result in nightly for run in result.runs for bug in run.groups]
+    return [bug for run in runs for bug in restore_groups(run.failures)] + of_nights
+
+
+def _titles(bugs: Sequence[FailureGroup]) -> dict[Failure, str]:
+    """A symptom goes by the title of its bug."""
+    return {each: bug.title for bug in bugs for each in bug.symptoms} | {bug.primary: bug.title for bug in bugs}
 
 
 def _merge(in_runs: Sequence[FailureStats], in_nights: Sequence[FailureHistory]) -> list[Occurrences]:
@@ -188,6 +202,7 @@ def failure_page(request: Request) -> Response:
     fields["cannot_restart"] = fields["cannot_restart"] == "True"
     failure = Failure(**fields)
 
+    catching_up = not store.refresh()
     filters = Filters(system=failure.system, rule=failure.rule or failure.kind)
     with store.index() as index:
         in_runs = [stats for stats in index.failures(Filters(system=failure.system)) if stats.failure == failure]
@@ -202,6 +217,8 @@ def failure_page(request: Request) -> Response:
         request,
         "failure.html.j2",
         seen=occurrences[0],
+        title=_titles(_bugs_in(newest_runs, nightly)).get(failure) or failure_title(failure),
+        catching_up=catching_up,
         latest=_latest_occurrence(failure, nightly),
         text=text_summary,
         system_names=_system_names(store, nightly),

@@ -6,9 +6,7 @@ The page is read-only. Injecting faults requires the socket itself, whose file p
 from __future__ import annotations
 
 import asyncio
-import time
 from collections.abc import AsyncIterator
-from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -19,31 +17,13 @@ from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.live.screen.connection import Connection
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_page import finished_run, requested_run
+from raftstorm.harness.serve.run_store import is_running
 from raftstorm.harness.world.real import start_background
 from raftstorm.results.index.entry import read_entry
 from raftstorm.results.storage.phase_names import phase_label
-from raftstorm.results.storage.store import RunFolder
 from raftstorm.socket_address import SOCKET_NAME
 
-WRITE_TIMEOUT_S: Final = 15.0
-"""A run in progress writes every second, so it is considered dead after this long."""
-CHECK_TIMEOUT_S: Final = 600.0
-"""While a run is being checked it writes nothing, but still has its control socket."""
 KEEPALIVE_S: Final = 10.0
-
-
-def is_running(run: RunFolder) -> bool:
-    """Returns whether the run is in progress, judging by file modification times.
-
-    The control socket is not used: the run may be on another machine, and connecting would reset its idle timeout."""
-    files = (run.history_path, run.status_path, run.path / "run.json")
-    if (run.path / "verdict.json").exists():
-        return False
-    written = 0.0
-    for file in files:
-        with suppress(OSError):
-            written = max(written, file.stat().st_mtime)
-    return time.time() - written < (CHECK_TIMEOUT_S if (run.path / SOCKET_NAME).exists() else WRITE_TIMEOUT_S)
 
 
 def live_or_finished_run(request: Request) -> Response:
@@ -77,6 +57,9 @@ async def _stream_events(connection: Connection) -> AsyncIterator[bytes]:
         yield _encode_event({"event": "phase", "text": first["phase"]})
         for event in first["past"]:
             yield _encode_event(event)
+        if first.get("status"):  # a run of an earlier release has neither
+            yield _encode_event({"event": "timeline", "events": first["timeline"]})
+            yield _encode_event({"event": "status", "status": first["status"]})
         while True:
             try:
                 async with asyncio.timeout(KEEPALIVE_S):

@@ -11,9 +11,8 @@ from starlette.responses import Response
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.serve import request_params
-from raftstorm.harness.serve.live_page import is_running
 from raftstorm.harness.serve.rendering import render
-from raftstorm.harness.serve.run_store import RunStore
+from raftstorm.harness.serve.run_store import RunStore, is_running
 from raftstorm.results.analysis.failure_signature import ObservedFailure
 from raftstorm.results.index import Entry, Filters
 from raftstorm.results.index.query import terms
@@ -25,8 +24,8 @@ PAGE_SIZE: Final = 60
 
 class Row(NamedTuple):
     run: Entry
-    failures: list[ObservedFailure]
-    """For each of the run's bugs, the symptom that best matches the search."""
+    failures: list[tuple[str, ObservedFailure]]
+    """For each of the run's bugs, its title and the symptom that best matches the search."""
     running: bool
 
 
@@ -36,6 +35,7 @@ def run_list(request: Request) -> Response:
     filters = request_params.parse_filters(request.query_params)
     part = request.query_params.get("part", "")
     skip = int(part) if part.isdecimal() and len(part) < 10 else 0
+    catching_up = not store.refresh()
     with store.index() as index:
         found = index.runs(filters, newest=PAGE_SIZE, skip=skip)[::-1]
         counts = index.counts(filters)
@@ -60,6 +60,7 @@ def run_list(request: Request) -> Response:
         system_names=system_names,
         options=options,
         is_empty=is_empty,
+        catching_up=catching_up,
         folder=str(store.runs),
     )
 
@@ -76,7 +77,7 @@ def rows(store: RunStore, found: Iterable[Entry], filters: Filters) -> list[Row]
     ]
 
 
-def _best_matches(run: Entry, words: list[str], filters: Filters) -> list[ObservedFailure]:
+def _best_matches(run: Entry, words: list[str], filters: Filters) -> list[tuple[str, ObservedFailure]]:
     def rank(seen: ObservedFailure) -> tuple[bool, int]:
         text = seen.text.lower()
         rule = filters.rule in (None, seen.failure.rule, seen.failure.kind)
@@ -85,7 +86,8 @@ def _best_matches(run: Entry, words: list[str], filters: Filters) -> list[Observ
     by_bug: dict[int, ObservedFailure] = {}
     for symptom in sorted(run.failures, key=rank):
         by_bug.setdefault(symptom.group, symptom)
-    return [*by_bug.values()]
+    titles = {each.group: each.title for each in reversed(run.failures)}  # the first symptom names a bug
+    return [(titles[number], symptom) for number, symptom in by_bug.items()]
 
 
 def options(choices: dict[str, list[str]], name: str, chosen: str | None) -> list[str]:

@@ -15,7 +15,7 @@ from starlette.responses import HTMLResponse, RedirectResponse, Response
 
 from raftstorm.harness.serve import request_params
 from raftstorm.harness.serve.rendering import HERE, render
-from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
+from raftstorm.harness.serve.run_store import NotFound, RunStore, is_running, read_file
 from raftstorm.results.index.entry import read_entry
 from raftstorm.results.storage.comments import add_comment, read_comments
 from raftstorm.results.storage.errors import StoreError
@@ -76,7 +76,8 @@ def _page(request: Request, run: RunFolder, template: str) -> Response:
 def report(request: Request) -> Response:
     """Serves the stored report, or renders one if the run has none yet."""
     run = requested_run(request)
-    page = read_file(run.path, run.report_path.name) or _render_report(run)
+    stored = None if is_running(run) else read_file(run.path, run.report_path.name)
+    page = stored or _render_report(run)
     before, head, rest = page[:HEAD_SEARCH_BYTES].partition(HEAD)
     html = b"".join([before, head, _bridge(), rest, page[HEAD_SEARCH_BYTES:]]) if head else page
     return HTMLResponse(html, headers={"Content-Security-Policy": REPORT_POLICY})
@@ -95,7 +96,7 @@ def _render_report(run: RunFolder) -> bytes:
     from raftstorm.results.views.report.page import page  # slow to import, and rarely needed
 
     try:
-        return page(load_run(run.path)).encode("utf-8", "replace")
+        return page(load_run(run.path, is_running=is_running(run))).encode("utf-8", "replace")
     except OSError as error:  # the run is being copied or removed
         raise StoreError(f"The run {run.name} cannot be read: {error.strerror}.") from error
 

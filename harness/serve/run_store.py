@@ -3,9 +3,8 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
@@ -15,10 +14,17 @@ from raftstorm.results.index.update import NIGHTLY_RUN_DIRECTORIES
 from raftstorm.results.nightly.reader import JOURNAL, PAIRS, SHRUNK, NightlyResult, read_result
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import LATEST, RunFolder, is_run, list_runs
+from raftstorm.socket_address import SOCKET_NAME
 
+WRITE_TIMEOUT_S: Final = 15.0
+"""A run in progress writes every second, so it is considered dead after this long."""
+CHECK_TIMEOUT_S: Final = 600.0
+"""While a run is being checked it writes nothing, but still has its control socket."""
 REFRESH_INTERVAL_S: Final = 1.0
 UPDATE_TIMEOUT_S: Final = 0.3
-"""How long a search waits for an index update before it uses slightly stale data."""
+"""How long a page waits for an index update before it says that it is catching up."""
+RECENT_S: Final = 10.0
+"""Merely looking for changes may take longer. Until one is found, an index of this age counts as up to date."""
 
 
 class NotFound(StoreError):
@@ -33,23 +39,26 @@ class RunStore:
         self._reader = ThreadPoolExecutor(1, thread_name_prefix="index")
         self._reading: Future[None] | None = None
         self._read_at = 0.0
+        self._unread = 0
         self._nights: dict[Path, tuple[object, NightlyResult]] = {}
 
-    @contextmanager
-    def index(self) -> Iterator[Index]:
-        """Opens the run index after starting a background update. Raises StoreError."""
-        self._refresh()
-        with Index(self.runs, nightly=self.nights) as index:
-            yield index
+    def index(self) -> Index:
+        """Raises StoreError."""
+        return Index(self.runs, nightly=self.nights)
 
-    def _refresh(self) -> None:
+    def refresh(self) -> bool:
+        """Updates the index in the background, and returns whether it is up to date after a short wait."""
         if self._reading is None or (self._reading.done() and time.monotonic() - self._read_at > REFRESH_INTERVAL_S):
             self._reading = self._reader.submit(self._update)
         wait([self._reading], UPDATE_TIMEOUT_S)
+        return not self._unread and time.monotonic() - self._read_at < RECENT_S
 
     def _update(self) -> None:
-        with Index(self.runs, nightly=self.nights) as index:
-            index.update()
+        def count_unread(done: int, total: int) -> None:
+            self._unread = total - done
+
+        with self.index() as index:
+            index.update(count_unread)
         self._read_at = time.monotonic()
 
     def run(self, name: str) -> RunFolder:
@@ -103,6 +112,20 @@ class RunStore:
         if (folder := _subdirectory(self.nights, name)) is None:
             raise NotFound(f"There is no nightly result {name!r}.")
         return folder
+
+
+def is_running(run: RunFolder) -> bool:
+    """Returns whether the run is in progress, judging by file modification times.
+
+    The control socket is not used: the run may be on another machine, and connecting would reset its idle timeout."""
+    files = (run.history_path, run.status_path, run.path / "run.json")
+    if (run.path / "verdict.json").exists():
+        return False
+    written = 0.0
+    for file in files:
+        with suppress(OSError):
+            written = max(written, file.stat().st_mtime)
+    return time.time() - written < (CHECK_TIMEOUT_S if (run.path / SOCKET_NAME).exists() else WRITE_TIMEOUT_S)
 
 
 def _stamp(file: Path) -> tuple[int, int] | None:

@@ -13,10 +13,12 @@ from collections.abc import Collection, Iterable
 from difflib import get_close_matches
 from typing import Final
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_title
 from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, SIMULATION
-from raftstorm.results.analysis.failure_signature import Failure
+from raftstorm.results.analysis.failure_signature import Failure, failure_title, kind_title
 from raftstorm.results.analysis.triggers import FAULT, NO_FAULT, describe
 
 MAX_TEXT: Final = 80
@@ -80,6 +82,9 @@ def is_named(failure: Failure, name: str) -> bool:
     if name.strip() in INVARIANTS:  # an id must match exactly, or same-state would match same-log-same-state
         return name.strip() == rule
     signature = _words(" ".join((failure.system, failure.workload, failure.checker, failure.kind, rule)))
+    own_title = _words(kind_title(failure.kind) if failure.rule else failure_title(replace(failure, trigger="")))
+    if own_title <= words:
+        signature |= own_title
     if title and title <= words:
         signature |= title | {"violated"}
     return bool(words) and words <= signature

@@ -41,6 +41,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     CRASH,
     INDEX_CHECKERS,
     NODE_FAILED,
+    OLD_INDEX_KINDS,
     SIMULATION,
     crash_error,
     first_words,
@@ -81,6 +82,12 @@ _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 """Earlier releases gave this site to crashes whose error they did not recognize."""
 _LAST_WORDS: Final = re.compile(r"^(exit code \d+) after logging .*")
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
+_KIND_TITLES: Final = {
+    "not-read-your-writes": "read-your-writes violation",
+    "not-monotonic-reads": "monotonic-reads violation",
+    "not-monotonic-writes": "monotonic-writes violation",
+    "not-writes-follow-reads": "writes-follow-reads violation",
+}
 _NO_CAUSE: Final = Cause(rule="", text="", claims=())
 
 
@@ -227,6 +234,14 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     unacknowledged: bool = False
     """True if the write that the anomaly calls lost was read, but never acknowledged."""
 
+    @property
+    def title(self) -> str:
+        """The name of the failure in every summary, report, list and JUnit file."""
+        title = failure_title(self.failure)
+        if self.unacknowledged:
+            return re.sub(r"^lost \w+", "dirty read", title)
+        return title.replace("lost", "temporarily missing", 1) if self.returned else title
+
 
 @dataclass(frozen=True)
 class FailureGroup:
@@ -260,10 +275,7 @@ class FailureGroup:
 
     @property
     def title(self) -> str:
-        title = failure_title(self.primary)
-        if self.evidence[0].unacknowledged:
-            return re.sub(r"^lost \w+", "dirty read", title)
-        return title.replace("lost", "temporarily missing", 1) if self.evidence[0].returned else title
+        return self.evidence[0].title
 
     def matches(self, other: FailureGroup) -> bool:
         """Returns True if two groups, usually from different runs, can be the same bug."""
@@ -291,9 +303,15 @@ def failure_title(signature: Failure) -> str:
         return f"{'cannot restart' if signature.cannot_restart else 'crash'}{trigger}: {error}"
     if signature.rule:
         return f'"{plain(invariant_title(signature.rule), 200)}" violated{trigger}'
-    name = plain(signature.kind, 60).replace("-", " ")
+    # A node that has failed without violating crash freedom has only logged a line that the user calls a failure.
+    name = "failure logged" if signature.kind == NODE_FAILED else kind_title(signature.kind)
     # A user's check gives its own name, which says what should hold, to its anomalies.
     return (f'check "{name}" failed' if signature.kind == signature.checker else name) + trigger
+
+
+def kind_title(kind: str) -> str:
+    """Established names such as "G-single" keep their spelling."""
+    return _KIND_TITLES.get(kind) or plain(kind if kind[:1].isupper() else kind.replace("-", " "), 60)
 
 
 # Reading the symptoms from a verdict
@@ -372,6 +390,9 @@ def brief_text(anomaly: StoredAnomaly) -> str:
     if how := anomaly.details.get("how"):  # how a server's process ended, such as "exited with code 1"
         ending = f"{anomaly.details.get('node')} {how} {anomaly.details.get('version_change', '')}".strip()
         return plain(": ".join(filter(None, (ending, crash_error(anomaly)))), 1200)
+    if anomaly.kind in OLD_INDEX_KINDS:
+        why = "Even if the value is right, it came from an outdated state, which would have missed a write to this key"
+        return plain(f"{anomaly.text}. {why}", 1200)
     if UNACKNOWLEDGED in anomaly.details:
         return plain(f"{anomaly.text}. The write that disappeared was never acknowledged", 1200)
     # Earlier releases stored no brief for a cycle, so its text is cut where the listing begins.
@@ -402,6 +423,16 @@ def _explanation(cause: Cause, position: int) -> str:
 def signatures(run: Mapping[str, Any], verdict: StoredVerdict) -> dict[int, Failure]:
     """Maps the position of each anomaly in a verdict to its signature."""
     return {anomaly.position: anomaly.observed.failure for anomaly in _anomalies(run, verdict)}
+
+
+def titles(verdict: StoredVerdict) -> dict[int, str]:
+    """Maps the position of each anomaly in a verdict to the title of the failure to which it belongs."""
+    groups = failure_groups({}, verdict)
+    by_symptom = {each: group.title for group in groups for each in group.symptoms}
+    by_symptom |= {group.primary: group.title for group in groups}
+    return {
+        each.position: by_symptom.get(each.observed.failure, each.observed.title) for each in _anomalies({}, verdict)
+    }
 
 
 def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFailure]:

@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+import mmap
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final, NamedTuple, TypeVar
 
 import msgspec
 
 from raftstorm.checkers.errors import describe_validation_error
+from raftstorm.checkers.events import NOTE, Event
 from raftstorm.checkers.raft_invariants import invariant_title
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import (
@@ -19,6 +23,7 @@ from raftstorm.results.analysis.failure_signature import (
     failure_groups,
     texts_by_failure,
 )
+from raftstorm.results.model.fault_intervals import note_text
 from raftstorm.results.nightly.journal_entry import Revision
 from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.comments import read_comments
@@ -28,11 +33,24 @@ from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import RunFolder, created_ns
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.summary import Field, summary_fields
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
 UNREADABLE: Final = "unreadable"
 MAX_TEXTS: Final = 50
 """The number of anomaly descriptions indexed for each failure in a run."""
+_ROUTINE: Final = {
+    "Writes",
+    "Reads",
+    "Tested",
+    "Held",
+    "Checkers",
+    "Operations",
+    "Availability",
+    "Failover",
+    "Recovery",
+}
+_NOTE: Final = f'"f":"{NOTE}"'.encode()
 
 
 class IndexedCause(msgspec.Struct, frozen=True, gc=False):
@@ -55,6 +73,8 @@ class Entry(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True, gc=Fa
     verdict: Verdict | None = None
     why_none: str | None = None
     """The reason for a missing verdict."""
+    doubt: str | None = None
+    """The first reason for an unknown verdict."""
     system: str = ""
     """The `--system` option, by which runs are filtered. `system_name` is the name to display."""
     system_name: str = ""
@@ -84,7 +104,9 @@ class IndexedRun(NamedTuple):
     causes: dict[Failure, str]
     """The explanation of each failure whose cause is known."""
     run_text: str
-    """The run's name, bug, cause and comments."""
+    """The run's name, notes and comments, and what its summary says about this run in particular."""
+    routine_text: str
+    """The lines that every summary has. They match only as a phrase, or "stale read" would find each valid run."""
 
 
 class _OptionFields(msgspec.Struct):
@@ -117,7 +139,7 @@ class _VerdictFields(msgspec.Struct):
 
 def read_entry(folder: RunFolder) -> IndexedRun:
     """Reads a run directory. An unreadable run yields an entry with the reason instead of raising."""
-    entry, anomaly_text, causes = _read_files(folder)
+    entry, anomaly_text, causes, fields = _read_files(folder)
     comments = read_comments(folder.path)
     cause = entry.cause or IndexedCause()
     words = [
@@ -126,14 +148,40 @@ def read_entry(folder: RunFolder) -> IndexedRun:
         cause.rule,
         invariant_title(cause.rule),
         cause.text,
+        f"seed {entry.seed} {entry.system_name} {entry.place}",
+        *(
+            field.minimum if field.label in _ROUTINE else f"{field.label} {field.text}"
+            for field in fields
+            if field.text
+        ),
+        *_notes(folder),
         *(f"{each.by} {each.text}" for each in comments),
     ]
     run_text = "\n".join(printable(" ".join(word.split())) for word in words if word)
-    return IndexedRun(msgspec.structs.replace(entry, comments=len(comments)), anomaly_text, causes, run_text)
+    routine = [f"{field.label} {field.text}" for field in fields if field.label in _ROUTINE and field.text]
+    entry = msgspec.structs.replace(entry, comments=len(comments))
+    return IndexedRun(entry, anomaly_text, causes, run_text, whole_words(" ".join([*routine, *entry.workloads])))
 
 
-def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str]]:
-    """Returns the `entry`, `anomaly_text` and `causes` of an `IndexedRun`."""
+def whole_words(text: str) -> str:
+    """Drops case and punctuation, and puts a space on each side of every word."""
+    return " " + " ".join(re.findall(r"[\w-]+", text.lower()) or [text]) + " "
+
+
+def _notes(folder: RunFolder) -> Iterator[str]:
+    """Finds the notes without decoding the history, which may be long, or empty."""
+    with (
+        suppress(OSError, ValueError, msgspec.MsgspecError),
+        folder.history_path.open("rb") as file,
+        mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as history,
+    ):
+        while (found := history.find(_NOTE)) >= 0:
+            history.seek(history.rfind(b"\n", 0, found) + 1)
+            yield note_text(msgspec.json.decode(history.readline(), type=Event))
+
+
+def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str], list[Field]]:
+    """Returns the `entry`, `anomaly_text` and `causes` of an `IndexedRun`, and the summary."""
     created = f"{datetime.fromtimestamp(created_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
     try:
         run, verdict = folder.run(), folder.verdict()
@@ -141,7 +189,7 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         result = None if verdict is None else _convert("verdict.json", verdict, _VerdictFields)
         why_none = _missing_verdict_reason(folder) if verdict is None else None
     except StoreError as error:
-        return Entry(name=folder.name, created=created, why_none=f"{UNREADABLE}: {error}"), {}, {}
+        return Entry(name=folder.name, created=created, why_none=f"{UNREADABLE}: {error}"), {}, {}, []
     entry = Entry(
         name=folder.name,
         created=metadata.created or created,
@@ -154,19 +202,21 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
         commit=metadata.tested.commit or version_label(metadata.tested),
     )
     if verdict is None or result is None:
-        return msgspec.structs.replace(entry, why_none=why_none), {}, {}
+        return msgspec.structs.replace(entry, why_none=why_none), {}, {}, []
     stored = decode_verdict(verdict)
     texts_by = texts_by_failure(run, stored)
+    fields = summary_fields(stored, run)
     checked = msgspec.structs.replace(
         entry,
         verdict=result.verdict,
+        doubt=next((field.text for field in fields if field.label == "Inconclusive"), None),
         operations=result.operations.total,
         interrupted=result.interrupted,
         cause=next((IndexedCause(plain(cause.rule, 80), plain(cause.text, 1200)) for cause in stored.causes), None),
         failures=_symptoms(texts_by, failure_groups(run, stored)),
     )
     words = {found: "\n".join([_names(found), *texts[:MAX_TEXTS]]) for found, texts in texts_by.items()}
-    return checked, words, causes_by_failure(run, stored)
+    return checked, words, causes_by_failure(run, stored), fields
 
 
 def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGroup]) -> tuple[ObservedFailure, ...]:
@@ -178,7 +228,18 @@ def _symptoms(texts: Mapping[Failure, Sequence[str]], groups: Sequence[FailureGr
     for symptom in texts:  # an unexplained symptom is merged into the bug that explains another like it
         including = (number for number, group in enumerate(groups, start=1) if group.includes(symptom))
         numbers.setdefault(symptom, next(including))
-    return tuple(ObservedFailure(symptom, texts[symptom][0], number) for symptom, number in numbers.items())
+    observed = {each.failure: each for group in reversed(groups) for each in group.evidence}
+    return tuple(
+        msgspec.structs.replace(
+            observed.get(symptom) or ObservedFailure(symptom, ""),
+            text=texts[symptom][0],
+            group=number,
+            cause="",
+            events=(),
+            brief="",
+        )
+        for symptom, number in numbers.items()
+    )
 
 
 def _names(found: Failure) -> str:

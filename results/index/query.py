@@ -15,7 +15,7 @@ import msgspec
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.index.database import supports_trigrams
-from raftstorm.results.index.entry import Entry
+from raftstorm.results.index.entry import Entry, whole_words
 from raftstorm.results.storage.sanitize import printable
 
 SHORTEST_TRIGRAM: Final = 3
@@ -44,7 +44,7 @@ class Filters:
     rule: str | None = None
     """A violated invariant or an anomaly kind."""
     text: str = ""
-    """Case-insensitive words or quoted phrases. Each must occur in an anomaly or in the run's name, bug or comments."""
+    """Case-insensitive words or quoted phrases. Each must occur in the run's summary, anomalies, notes or comments."""
 
 
 @dataclass(frozen=True)
@@ -197,9 +197,10 @@ def _runs(filters: Filters) -> _Where:
     for words in terms(filters.text):
         failures, run_text = _failures(replace(filters, text=f'"{words}"')), _text_match("run_text", words)
         where.add(
-            f"(runs.id IN (SELECT run FROM failures WHERE {failures}) OR runs.id IN ({run_text}))",
+            f"(runs.id IN (SELECT run FROM failures WHERE {failures}) OR runs.id IN ({run_text}) OR instr(routine, ?))",
             *failures.values,
             *run_text.values,
+            whole_words(words if " " in words else printable(filters.text)),
         )
     return where
 

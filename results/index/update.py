@@ -112,9 +112,10 @@ def _add(connection: sqlite3.Connection, name: str, changed_ns: int, run: Indexe
         None if entry.seed is None else str(entry.seed),  # sqlite3 cannot bind an integer beyond 64 bits
         entry.commit,
         None if entry.cause is None else entry.cause.rule,
+        run.routine_text,
     )
     run_id = connection.execute(
-        "INSERT INTO runs VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
+        "INSERT INTO runs VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         (changed_ns if entry.is_readable else _UNSETTLED, to_json(entry).decode(), name, *filterable),
     ).lastrowid
     connection.execute("INSERT INTO run_text (rowid, text) VALUES (?, ?)", (run_id, run.run_text.lower()))

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from itertools import cycle
 from typing import Any, Final
@@ -10,13 +10,27 @@ from typing import Any, Final
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval, fault_intervals
 from raftstorm.checkers.coverage.fault_coverage import idle_faults
 from raftstorm.checkers.events import NOTE, Event
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import CHILD, SILENT, Effect
 from raftstorm.checkers.formatting.operation_text import fault_label
-from raftstorm.results.storage.untrusted_values import mapping, plain, shorten
+from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, shorten
 
 _COLOURED: Final = (Effect.CUTS_LINKS, Effect.STOPS_PROCESS, Effect.PAUSES_PROCESS, Effect.SKEWS_CLOCK)
 """A kind of fault with just one of these effects keeps its colour from report to report."""
 COLOURS: Final = 8
+_MANNERS: Final = {"clogged": "held", "torn": "torn write", CHILD: "child process", SILENT: "silent"}
+_SIZES: Final = {
+    "offset_s": "{:+g} s",
+    "step_s": "{ms:+g} ms",
+    "period_s": "every {ms:g} ms",
+    "every_s": "every {ms:g} ms",
+    "delay_s": "delay {ms:g} ms",
+    "jitter_s": "jitter {ms:g} ms",
+    "sync_s": "{ms:g} ms per sync",
+    "bytes_per_s": "{:,.0f} bytes/s",
+    "connection": "connection {:g} held",
+    "slow": "reorder {percent:.3g}%",
+    **{name: name + " {percent:.3g}%" for name in ("loss", "duplicate", "corrupt", "probability", "share")},
+}
 
 
 @dataclass
@@ -32,7 +46,11 @@ class Fault(FaultInterval):
 
     @property
     def targets(self) -> str:
-        return targets_text(self.details.get("groups") or self.details.get("targets"))
+        return place_text(self.details)
+
+    @property
+    def size(self) -> str:
+        return size_text(self.details)
 
     @property
     def is_idle(self) -> bool:
@@ -51,9 +69,9 @@ class Fault(FaultInterval):
 
     @property
     def name(self) -> str:
-        """A short label such as "#3 partition isolate-leader n2"."""
+        """A short label such as "#3 clock n2 +500 s"."""
         doubt = "(never confirmed)" if self.uncertain else "(ended early)" if self.lapse else ""
-        return shorten(" ".join(filter(None, (self.label, self.kind, self.variant, self.targets, doubt))), 400)
+        return shorten(" ".join(filter(None, (self.label, self.kind, self.targets, self.size, doubt))), 400)
 
     def certain_period(self, end_ns: int) -> tuple[int, int]:
         """Returns the period that is drawn as a fact. It is empty for a fault that was never confirmed."""
@@ -75,6 +93,28 @@ def targets_text(targets: Any) -> str:
         nested = any(isinstance(part, list | tuple) for part in targets)
         return (" | " if nested else " ").join(targets_text(part) for part in targets)
     return plain(targets, 60)
+
+
+def place_text(details: Mapping[str, Any]) -> str:
+    """Names the nodes, groups or links of a fault."""
+    links = [plain(link, 120) for link in listing(details.get("links"))]
+    if len(links) > 4:
+        common = set.intersection(*(set(link.split("->")) for link in links))
+        return f"{len(links)} links of {targets_text(sorted(common) or details.get('targets'))}"
+    return ", ".join(links) or targets_text(details.get("groups") or details.get("targets"))
+
+
+def size_text(details: Mapping[str, Any]) -> str:
+    """Says how a fault acts and how strongly, as in "+500 s" or "delay 200 ms, loss 30%"."""
+    parts = [plain(details.get("shape") or "", 40).replace("-", " ")]
+    for name, template in _SIZES.items():
+        if value := number(details.get(name)):
+            parts.append(template.format(value, ms=value * 1000, percent=value * 100))
+    parts += [text for name, text in _MANNERS.items() if details.get(name)]
+    cut = {tuple(str(link).split("->")) for link in listing(details.get("cut"))}
+    if any(link[::-1] not in cut for link in cut):
+        parts.append("one way")
+    return ", ".join(filter(None, parts))
 
 
 def note_text(event: Event) -> str:

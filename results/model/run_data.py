@@ -61,6 +61,7 @@ class RunData:
     """The nodes whose stacks were taken."""
     kept_data: Mapping[str, Any] = field(default_factory=dict)
     """The `data` of run.json, with only the files that this copy of the run has."""
+    is_running: bool = False
     standalone: bool = False
     """True for a history file that does not belong to a run."""
     timed: bool = True
@@ -89,7 +90,7 @@ class RunData:
         return [*dict.fromkeys(plain(name, 40) for name in names if name)]
 
 
-def load_run(path: Path, recording: Recording | None = None) -> RunData:
+def load_run(path: Path, recording: Recording | None = None, *, is_running: bool = False) -> RunData:
     """A caller that has already read the run's `recording` passes it, so that it is not in memory twice."""
     folder = RunFolder(path)
     missing: list[str] = []
@@ -113,6 +114,8 @@ def load_run(path: Path, recording: Recording | None = None) -> RunData:
         messages=folder.messages_path if folder.messages_path.is_file() else None,
         curve=_or_note(partial(read_curve, path), None, missing),
     )
+    if verdict is None and is_running:
+        return replace(data, is_running=True, missing=["The nodes' logs are collected when the run ends."])
     _note_absent(data, path, missing)
     return data
 

@@ -16,7 +16,6 @@ from raftstorm.results.nightly.comparison import Comparison
 from raftstorm.results.nightly.history import cell_histories
 from raftstorm.results.nightly.journal_entry import JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
-from raftstorm.results.nightly.versions import version_label
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.copy_box import SCRIPT_POLICY, copy_box
 from raftstorm.results.views.event_lanes import event_lanes
@@ -59,18 +58,12 @@ def render_html(
         height=CHART_HEIGHT,
         inconclusive=[run for run in result.runs if not run.has_verdict],
         max_reasons=MAX_REASONS,
-        versions=_tested_versions(result),
         text=text_summary,
         format_counts=format_counts,
         plural=plural,
         plain=plain,
     )
     return page.encode("utf-8", "backslashreplace")
-
-
-def _tested_versions(result: NightlyResult) -> list[str]:
-    labels = {(run.tested.name or run.tested.system, version_label(run.tested)) for run in result.runs}
-    return sorted({f"{system} {label}" for system, label in labels if label})
 
 
 def _trends(results: Sequence[NightlyResult]) -> dict[str, list[list[TrendPoint]]]:

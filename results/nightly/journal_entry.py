@@ -61,6 +61,8 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """The web address of the repository, derived from its remote."""
     git_problem: str | None = None
     """Why the commit is unknown although there is a repository."""
+    installed: bool = False
+    """True if the nodes ran the Python sources of an installed package, and not those of `--node-source`."""
 
 
 class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
@@ -183,6 +185,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     """True if it instead had a failure that may be the same bug, or did not check the violated promise."""
     circumstances: tuple[tuple[Failure, str], ...] = ()
     """What the failures on real nodes came after (results/analysis/triggers.py). One may have several."""
+    searched: dict[Outcome, int] | None = None
+    """The outcomes of a search's runs. Its first entry has them all, and its further entries have none."""
     found: SearchFinding | None = None
     survey: SurveyTable | None = None
     promises: dict[str, bool] = {}
@@ -295,9 +299,16 @@ def count_covered(runs: Sequence[JournalEntry]) -> int:
     return sum(bool(run.missing_faults) and tested.issuperset(run.missing_faults) for run in runs)
 
 
+def count_outcomes(entries: Iterable[JournalEntry]) -> Counter[Outcome]:
+    counts: Counter[Outcome] = Counter()
+    for entry in entries:
+        counts.update([entry.outcome] if entry.searched is None else entry.searched)
+    return counts
+
+
 def format_counts(entries: Iterable[JournalEntry]) -> str:
     """Returns text such as "12 runs: 10 valid, 2 invalid". Canary runs are not counted."""
-    counts = Counter(entry.outcome for entry in entries if not entry.canary)
+    counts = count_outcomes(entry for entry in entries if not entry.canary)
     details = ", ".join(f"{counts[outcome]} {outcome}" for outcome in Outcome if counts[outcome])
     return plural(counts.total(), "run") + (f": {details}" if details else "")
 

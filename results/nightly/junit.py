@@ -1,7 +1,7 @@
 """Renders the junit.xml of a nightly run. Test names are stable, so CI systems can tell what is new, fixed or flaky.
 
-Each cell is a test class. Its `runs` test requires conclusive runs. Every failure that the cell has ever had is another
-test, which passes when the failure does not occur.
+Each cell is a test class. Its `runs` test requires conclusive runs without an unexpected failure. Every failure that
+the cell has ever had is another test, which passes when the failure does not occur.
 """
 
 from __future__ import annotations
@@ -35,8 +35,8 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
         SubElement(_add_case(suite, "expected", pattern), "skipped", message="the pattern matched nothing")
     past = [run for older in earlier for run in older.conclusive if run.failures]
     for cell, runs in (result.by_cell() or {"nightly": []}).items():
-        _add_runs_case(suite, cell, runs)
         current = [failure for failure in comparison.failures if cell in failure.cells]
+        _add_runs_case(suite, cell, runs, [each.group.title for each in current if not each.expected])
         _add_failure_cases(suite, cell, runs, current, groups_in(run for run in past if run.cell == cell))
     for reproduction in result.reproductions():
         _add_reproduction_case(suite, reproduction)
@@ -54,11 +54,17 @@ def _add_case(suite: Element, cell: str, name: str, seconds: float = 0.0) -> Ele
     return SubElement(suite, "testcase", classname=clean(f"raftstorm.{cell}"), name=clean(name), time=f"{seconds:.1f}")
 
 
-def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry]) -> None:
+def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry], unexpected: Sequence[str]) -> None:
     case = _add_case(suite, cell, "runs", sum(run.seconds for run in runs))
     reasons = [f"seed {run.seed}: {run.outcome}: {run.reason}" for run in runs if run.reason]
     if is_checked(runs) or any(run.expected for run in runs):
-        SubElement(case, "system-out").text = clean("\n".join([format_counts(runs), *reasons]))
+        if unexpected:
+            SubElement(
+                case, "failure", type="invalid", message=clean(f"{format_counts(runs)} ({'; '.join(unexpected)})")
+            )
+        SubElement(case, "system-out").text = clean(
+            "\n".join([format_counts(runs), text_summary.tested(runs), *reasons])
+        )
     else:
         message = f"too few runs were checked ({format_counts(runs)})"
         SubElement(case, "error", type="unknown", message=message).text = clean("\n".join(reasons))
@@ -102,7 +108,7 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
     scope = f" across {len(failure.cells)} cells" if len(failure.cells) > 1 else ""
     frequency = f"in {text_summary.frequency(failure)} conclusive runs{scope}"
     if failure.expected:
-        SubElement(case, "skipped", message=f"expected: {frequency}")
+        SubElement(case, "skipped", message=clean(f"expected: {failure.group.title}, {frequency}"))
         return
     # The failure's example may be from another cell, with other faults.
     own = next((group for run in runs for group in run.groups if failure.group.is_same(group)), failure.group)
@@ -116,5 +122,6 @@ def _describe_failure(case: Element, failure: CurrentFailure, runs: Sequence[Jou
         f"Seeds: {', '.join(str(run.seed) for run in runs if any(map(failure.group.is_same, run.groups)))}",
         f"Replay{text_summary.replay_location(failure)}: {failure.command}",
     ]
-    element = SubElement(case, "failure", type=clean(failure.failure.kind), message=clean(f"{frequency}: {own.text}"))
+    message = f"{failure.group.title}, {frequency}: {own.text}"
+    element = SubElement(case, "failure", type=clean(failure.failure.kind), message=clean(message))
     element.text = clean("\n".join(filter(None, details)))

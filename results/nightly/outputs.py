@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
@@ -21,7 +20,7 @@ from raftstorm.results.nightly.artifacts import REPORT, collect_artifacts, porta
 from raftstorm.results.nightly.bug_report import encode, escape, fenced, report_blocks
 from raftstorm.results.nightly.comparison import Comparison, CurrentFailure, compare_results, groups_in
 from raftstorm.results.nightly.html_summary import render_html
-from raftstorm.results.nightly.journal_entry import BUILD, format_counts
+from raftstorm.results.nightly.journal_entry import BUILD, count_outcomes, format_counts
 from raftstorm.results.nightly.junit import render_junit
 from raftstorm.results.nightly.reader import NightlyResult, read_result, read_results
 from raftstorm.results.nightly.text_summary import render_text
@@ -102,7 +101,7 @@ def _json(result: NightlyResult, comparison: Comparison) -> dict[str, Any]:
     return {
         "format": FORMAT,
         "began": result.began,
-        "runs": Counter(run.outcome.value for run in result.runs),
+        "runs": {outcome.value: count for outcome, count in count_outcomes(result.runs).items()},
         "canary": result.canary_found,
         "unchecked": result.coverage_gaps(),
         "cells": {cell: result.expectations.get(cell) for cell in result.planned_cells},
@@ -134,7 +133,7 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
         blocks.append(f"**Not fully checked:** {escape('; '.join(gaps))}.")
     if uncovered := result.coverage_note(MAX_DETAILED):
         blocks.append(f"**Coverage:** {escape(uncovered)}")
-    blocks += map(escape, text_summary.git_problems(result))
+    blocks += map(escape, filter(None, [text_summary.tested(result.runs), *text_summary.git_problems(result)]))
     _, absent, regressions = text_summary.summary_rows(comparison)
     reproductions = [text_summary.reproduction_row(reproduction) for reproduction in result.reproductions()]
     if rows := text_summary.heading_rows(comparison) + absent + regressions + reproductions:

@@ -8,6 +8,8 @@ from collections.abc import Sequence
 from datetime import datetime
 from typing import Final, NamedTuple
 
+from msgspec.structs import asdict
+
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.results.analysis.expected_patterns import (
     is_named,
@@ -22,7 +24,7 @@ from raftstorm.results.analysis.triggers import describe
 from raftstorm.results.nightly.artifacts import portable_path
 from raftstorm.results.nightly.comparison import AbsentFailure, Comparison, CurrentFailure, Status
 from raftstorm.results.nightly.fix_detection import RISK
-from raftstorm.results.nightly.journal_entry import BUILD, Bisection, format_counts
+from raftstorm.results.nightly.journal_entry import BUILD, Bisection, JournalEntry, format_counts
 from raftstorm.results.nightly.reader import NightlyResult
 from raftstorm.results.nightly.regressions import Regression
 from raftstorm.results.nightly.reproductions import Reproduction
@@ -34,6 +36,7 @@ from raftstorm.results.nightly.versions import (
     version_label,
     version_range,
 )
+from raftstorm.results.storage.recorded_cluster import describe_build
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.headings import Heading, by_heading
 from raftstorm.results.views.survey_table import TITLE, SurveyTable
@@ -72,7 +75,7 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     if uncovered := result.coverage_note(MAX_OTHER_ROWS):
         lines.append(f"Coverage: {plain(uncovered, 400)}")
     lines += _align(rows)
-    lines += git_problems(result)
+    lines += filter(None, [tested(result.runs), *git_problems(result)])
     if unmatched := unmatched_patterns(comparison):
         lines.append(unmatched)
     lines += covered_circumstances(comparison)
@@ -93,6 +96,11 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     for name, survey in surveys(result).items():
         lines += [f"{name}. {TITLE}:", *survey.lines()]
     return "\n".join(lines)
+
+
+def tested(runs: Sequence[JournalEntry]) -> str:
+    builds = sorted({describe_build(asdict(run.tested)) for run in runs})
+    return f"Tested: {plain('; '.join(builds), 1200)}." if builds else ""
 
 
 def surveys(result: NightlyResult) -> dict[str, SurveyTable]:

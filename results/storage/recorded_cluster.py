@@ -33,6 +33,26 @@ def system_name(run: Mapping[str, Any]) -> str:
     return plain(mapping(run.get("system")).get("name") or mapping(run.get("options")).get("system") or "", 80)
 
 
+def describe_build(tested: Mapping[str, Any]) -> str:
+    """Describes the `tested` of a run.json or a journal, as in "etcd (version 3.4.23, digest 0f3a1c9b72de)"."""
+    known = {name: plain(value, 80).removeprefix("sha256:") for name, value in tested.items() if value}
+    parts = [f"version {known['version']}"] if "version" in known else []
+    if "commit" in known and ("sources" in known or "digest" not in known):  # an executable may only lie in a checkout
+        parts.append(f"commit {known['commit'][:7]}{' with changes' if tested.get('clean') is False else ''}")
+    if digest := known.get("digest") or (not parts and known.get("built")):
+        parts.append(f"digest {digest[:12]}")
+    name = known.get("name") or known.get("system", "the system")
+    if "installed" in known:
+        return f"installed {name} ({', '.join(parts) or 'raftstorm ' + known.get('raftstorm', '')})"
+    return f"{name} ({', '.join(parts) or 'version unknown'})"
+
+
+def tested_build(run: Mapping[str, Any]) -> str:
+    """Says which build a run tested, if its run.json records that."""
+    tested, bug = mapping(run.get("tested")), mapping(run.get("options")).get("bug")
+    return describe_build(tested) + (f" with the bug {plain(bug, 80)}" if bug else "") if tested else ""
+
+
 def display_names(recorded: Iterable[tuple[str, str | None]]) -> dict[str, str]:
     """Maps `--system` options to their last recorded names. Systems that share a name also show their option."""
     names = {option: name for option, name in recorded if name}

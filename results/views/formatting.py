@@ -83,7 +83,7 @@ def describe_verdict(verdict: StoredVerdict | None) -> tuple[str, str]:
             failed = sum(result.verdict == Verdict.INVALID for result in results)
             return "Invalid", (f"{failed} of {checkers} failed." if failed else "A guarantee was violated.") + suffix
         case Verdict.UNKNOWN:
-            return "Unknown", f"No anomaly was found, but the run is inconclusive for the reasons below.{suffix}"
+            return "Unknown", f"No anomaly was found, but the run is inconclusive.{suffix}"
         case Verdict.VALID if verdict.caveat:
             return f"Valid ({plain(verdict.caveat, 80)})", "A checker could not finish its search, as explained below."
         case Verdict.VALID:

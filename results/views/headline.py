@@ -14,7 +14,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     is_declared_failure,
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
-from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure, failure_groups, failure_title
+from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure_groups, kind_title, titles
 from raftstorm.results.analysis.triggers import MISSED_DELETE, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
 from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, StoredVerdict, decode_verdict
@@ -26,18 +26,12 @@ _VIOLATION_TITLES: Final = {
     "quiescence": "Quiescence violation",
     "promise": "Invariant violation",
 }
-_SESSION_GUARANTEES: Final = (
-    "not-read-your-writes",
-    "not-monotonic-reads",
-    "not-monotonic-writes",
-    "not-writes-follow-reads",
-)
 
 
 @dataclass(frozen=True)
 class Headline:
     title: str
-    """The kind of anomaly and its key, such as "Stale read on r0"."""
+    """The failure's title and where it showed, such as "Stale read on r0"."""
     text: str
     cause: Sequence[Claim] = ()
     """The root cause, or the reason why it is unknown. Empty if it would only repeat `text`."""
@@ -82,9 +76,9 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     if crash := _crash_headline(anomaly, cause):
         title, text = crash
     else:
-        title = _headline_title(anomaly)
+        title = _headline_title(anomaly, titles(verdict)[position], key)
         text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)  # only a history file has a source
-    unexplained = Headline(title + key + expected, text, amount=amount_of(anomaly, verdict, cause))
+    unexplained = Headline(title + expected, text, amount=amount_of(anomaly, verdict, cause))
 
     if cause is None:
         return unexplained
@@ -129,11 +123,12 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
     return plain(title, 600), error or ending
 
 
-def _headline_title(anomaly: StoredAnomaly) -> str:
-    """Names a violated invariant as searches do, and as `--expected` takes it."""
-    if anomaly.checker == SIMULATION and anomaly.details.get("rule"):
-        return failure_title(failure(system="", anomaly=anomaly))  # a title does not name the system
-    return anomaly_title(anomaly)
+def _headline_title(anomaly: StoredAnomaly, title: str, key: str) -> str:
+    """Begins with the title that the failure has everywhere. The symptom follows if it says more."""
+    title, symptom = title[:1].upper() + title[1:], anomaly_title(anomaly)
+    if symptom == title or anomaly.checker == SIMULATION:
+        return title + key
+    return f"{title} ({symptom if anomaly.kind[:1].isupper() else symptom.lower()}{key})"
 
 
 def anomaly_title(anomaly: StoredAnomaly) -> str:
@@ -151,9 +146,7 @@ def anomaly_title(anomaly: StoredAnomaly) -> str:
         return f'Check "{kind.replace("-", " ")}" failed'
     if "returned_ns" in anomaly.details:
         return f"Temporarily missing {kind.removeprefix('lost-')}"
-    if kind in _SESSION_GUARANTEES:
-        return f"{kind.removeprefix('not-').capitalize()} violation"
-    return kind if kind[:1].isupper() else kind.replace("-", " ").capitalize()
+    return kind if kind[:1].isupper() else kind_title(kind).capitalize()
 
 
 def _join(claims: Sequence[Claim]) -> str:

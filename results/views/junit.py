@@ -16,6 +16,7 @@ from typing import Any, Final
 from xml.etree import ElementTree
 
 from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.analysis.failure_signature import titles
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.replay_command import replay_command
@@ -71,8 +72,9 @@ def junit(name: str, checked: AnyVerdict) -> bytes:
     )
     _properties(suite, verdict)
     causes = _causes_by_checker(verdict)
+    named = {verdict.anomalies[position].checker: title for position, title in sorted(titles(verdict).items())[::-1]}
     for result in results:
-        _case(suite, name, result, causes)
+        _case(suite, name, result, causes, named.get(result.checker))
     if lines := [*verdict.tested, *(f"Warning: {gap.text}" for gap in verdict.warnings)]:
         ElementTree.SubElement(suite, "system-out").text = clean("\n".join(lines))
     suites = ElementTree.Element("testsuites")
@@ -113,7 +115,9 @@ def _causes_by_checker(verdict: StoredVerdict) -> dict[str, str]:
     return found
 
 
-def _case(suite: ElementTree.Element, name: str, result: CheckerResult, causes: Mapping[str, str]) -> None:
+def _case(
+    suite: ElementTree.Element, name: str, result: CheckerResult, causes: Mapping[str, str], title: str | None
+) -> None:
     attributes = {"classname": f"raftstorm.{name}", "name": result.checker, "time": result.seconds or 0}
     case = ElementTree.SubElement(suite, "testcase", {key: clean(value) for key, value in attributes.items()})
     if result.verdict == Verdict.INVALID:
@@ -122,7 +126,8 @@ def _case(suite: ElementTree.Element, name: str, result: CheckerResult, causes: 
         lines += map(_anomaly, result.anomalies[:MAX_ANOMALIES])
         if len(result.anomalies) > MAX_ANOMALIES:
             lines.append(f"... and {len(result.anomalies) - MAX_ANOMALIES} more")
-        failure = ElementTree.SubElement(case, "failure", type=clean(first.kind), message=clean(first.text))
+        message = f"{title}: {first.text}" if title else first.text
+        failure = ElementTree.SubElement(case, "failure", type=clean(first.kind), message=clean(message))
         failure.text = clean("\n".join(lines))
     elif result.verdict != Verdict.VALID:
         reason = clean(result.reason or "unknown, without a reason")

@@ -5,18 +5,21 @@ from __future__ import annotations
 import shutil
 import textwrap
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from enum import IntEnum
 from math import ceil
 from pathlib import Path
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
+
+from msgspec.structs import replace
 
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.recorded_cluster import tested_build
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import (
@@ -33,6 +36,7 @@ from raftstorm.results.storage.stored_verdict import (
 from raftstorm.results.storage.untrusted_values import mapping, plain
 from raftstorm.results.views import availability_text
 from raftstorm.results.views.formatting import SYMBOLS
+from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.headline import headlines
 from raftstorm.results.views.isolation_text import isolation_lines
 from raftstorm.results.views.summary_tables import tables
@@ -65,6 +69,8 @@ class Field(NamedTuple):
     label: str
     text: str
     priority: _Priority = _Priority.ESSENTIAL
+    minimum: str = ""
+    """The part of the text that stays if the field is omitted."""
 
 
 def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | None = None, verbose: bool = False) -> str:
@@ -75,8 +81,12 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
     verdict = decode_verdict(checked)
     columns = max(width or shutil.get_terminal_size().columns, MIN_COLUMNS)
     status = _status(verdict)
-    footer = _footer(verdict, report)
-    findings = [*_findings(verdict, verbose=verbose), *_remarks(verdict, verbose=verbose)]
+    run: Mapping[str, Any] = {}
+    if report is not None and not verdict.source:
+        with suppress(StoreError):
+            run = RunFolder(report.parent).run()
+    footer = _footer(verdict, report, run)
+    findings = _leading_fields(verdict, run, verbose=verbose)
     if verbose:
         body = ["\n".join(_wrap([*findings, *_promises(verdict)], columns)), *tables(verdict, columns)]
     else:
@@ -87,6 +97,22 @@ def summary(checked: AnyVerdict, report: Path | None = None, *, width: int | Non
         statistics = [field for field in _statistics(verdict) if field.text]
         body = _fit([findings, statistics], lines_left, columns)
     return "\n\n".join(part for part in (status, *body, "\n".join(footer)) if part)
+
+
+def summary_fields(verdict: StoredVerdict, run: Mapping[str, Any]) -> list[Field]:
+    """Returns what the summary would show on a screen of any size, without its paths."""
+    status = Field("", _status(replace(verdict, run=None)))
+    return [status, *_leading_fields(verdict, run, verbose=False), *_statistics(verdict)]
+
+
+def _leading_fields(verdict: StoredVerdict, run: Mapping[str, Any], *, verbose: bool) -> list[Field]:
+    fields = [Field(label, text) for label, text in guarantees(verdict).items()]
+    fields += [*_findings(verdict, verbose=verbose), *_remarks(verdict, verbose=verbose)]
+    build = f"{tested_build(run)}.".lstrip(".")
+    facts = verdict.tested if verbose or not verdict.anomalies else []
+    if tested := plain(" ".join([build, *facts]).strip(), 2000):
+        fields.append(Field("Tested", tested, _Priority.MEDIUM, minimum=build))
+    return fields
 
 
 def _status(verdict: StoredVerdict) -> str:
@@ -146,7 +172,7 @@ def _remarks(verdict: StoredVerdict, *, verbose: bool) -> Iterator[Field]:
     yield from (Field("Isolation", line, _Priority.HIGH) for line in isolation_lines(verdict))
     yield from _notes(verdict)
     if verbose or not verdict.anomalies:
-        yield from _coverage(verdict)
+        yield from _warnings(verdict)
         return
     # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
     for warning in verdict.warnings:
@@ -166,13 +192,12 @@ def _notes(verdict: StoredVerdict) -> list[Field]:
     return fields + [Field("Note", note, _Priority.VERY_HIGH) for note in notes if note]
 
 
-def _coverage(verdict: StoredVerdict) -> list[Field]:
+def _warnings(verdict: StoredVerdict) -> list[Field]:
     warnings = [Field("Warning", plain(gap.text, 2000)) for gap in verdict.warnings]
     if len(warnings) > MAX_WARNINGS + 1:
         more = Field("", f"and {len(warnings) - MAX_WARNINGS} more warnings, which the report lists")
         warnings = [*warnings[:MAX_WARNINGS], more]
-    tested = [Field("Tested", plain(" ".join(verdict.tested), 2000), _Priority.MEDIUM)] if verdict.tested else []
-    return warnings + tested
+    return warnings
 
 
 def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
@@ -180,7 +205,8 @@ def _statistics(verdict: StoredVerdict) -> Iterator[Field]:
     yield from _promises(verdict) if verdict.promises else [Field("Checkers", _checkers(verdict), _Priority.LOW)]
     yield Field("Operations", _operations(verdict.operations), _Priority.LOW)
     yield Field("Faults", "" if verdict.faults is None else _faults(verdict.faults), _Priority.LOW)
-    yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Priority.VERY_LOW)
+    if "Reads" not in guarantees(verdict):
+        yield Field("Reads", "; ".join(dict.fromkeys(_read_modes(verdict))), _Priority.VERY_LOW)
     yield Field("Availability", _availability(verdict), _Priority.VERY_LOW)
     if failover := availability_text.failover_text(details):
         yield Field("Failover", f"{availability_text.FAILOVER_DEFINITION}: {failover}", _Priority.LOWEST)
@@ -261,7 +287,7 @@ def _operations(counts: OperationCounts | None) -> str:
 def _faults(rows: Sequence[FaultCounts]) -> str:
     ineffective = sum(row.asked - row.effective for row in rows)
     text = ", ".join(f"{row.effective} {plain(row.kind, 30)}" for row in rows if row.effective) or "none"
-    return f"{text}; {plural(ineffective, 'attempt')} skipped or ineffective" if ineffective > 0 else text
+    return f"{text}; {ineffective} without effect" if ineffective > 0 else text
 
 
 def _reads(mode: Mode) -> str:
@@ -306,14 +332,12 @@ def _served(workloads: Sequence[Served], groups: Sequence[Served], phases: Seque
     return text
 
 
-def _footer(verdict: StoredVerdict, report: Path | None) -> list[str]:
+def _footer(verdict: StoredVerdict, report: Path | None, run: Mapping[str, Any]) -> list[str]:
     if report is None or verdict.not_kept:
         return []
     lines = [f"Report: {report}"]
-    with suppress(StoreError):
-        copies = mapping(RunFolder(report.parent).run().get("data")).values()
-        if any(mapping(each).get("omitted") for each in copies):
-            lines.insert(0, "The copy of the servers' files is incomplete: the report lists what is missing.")
+    if any(mapping(each).get("omitted") for each in mapping(run.get("data")).values()):
+        lines.insert(0, "The copy of the servers' files is incomplete: the report lists what is missing.")
     if verdict.run:
         lines.append(f"Replay: {plain(replay_command(Path(verdict.run)), 4000)}")
         if verdict.causes and verdict.causes[0].needs_shrinking:
@@ -339,5 +363,6 @@ def _fit(sections: Sequence[Sequence[Field]], max_lines: int, columns: int) -> l
         height = sum(1 + len(_wrap(section, columns)) for section in sections)  # a blank line precedes each section
         if height <= max_lines or candidate.priority == _Priority.ESSENTIAL:
             break
-        sections = [[field for field in section if field is not candidate] for section in sections]
+        rest = Field(candidate.label, candidate.minimum)
+        sections = [[rest if field is candidate else field for field in section] for section in sections]
     return ["\n".join(_wrap(section, columns)) for section in sections]

@@ -99,5 +99,5 @@ def test_malformed_runs_can_be_compared(tmp_path: Path, capsys: pytest.CaptureFi
     output = capsys.readouterr().out
     assert "\x1b" not in output
     assert "\u202e" not in output
-    assert "kill leader" in output
+    assert "\nkill  " in output
     assert command("compare", "whole", "nobody", "--results", str(tmp_path)) == 3

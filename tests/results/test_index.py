@@ -12,6 +12,8 @@ from typing import Any
 
 import pytest
 
+from raftstorm.checkers.events import NEMESIS, NOTE, Event, EventType
+from raftstorm.checkers.history import encode
 from raftstorm.results.analysis.failure_signature import Failure
 from raftstorm.results.index import Filters, Index, database
 from raftstorm.results.index.database import FORMAT
@@ -269,3 +271,16 @@ def test_concurrent_use_during_corruption(root: Path) -> None:
         seen = pool.starmap(use_it, [(root, number) for number in range(3)], chunksize=1)
     assert seen == [[True] * 6] * 3
     assert len(content(root)[0]) == 5 + 18
+
+
+def test_whatever_the_summary_shows_is_found(tmp_path: Path) -> None:
+    write(tmp_path, "b", 2, [])
+    run = write(tmp_path, "a", 1, [])
+    shown = {"faults": [{"kind": "partition", "asked": 1, "effective": 1}], "tested": ["No key was stale when read."]}
+    (run / "verdict.json").write_text(json.dumps(json.loads((run / "verdict.json").read_text()) | shown))
+    note = {"time": 0, "process": NEMESIS, "type": EventType.INFO, "f": NOTE}
+    notes = [Event(index=index, value={"text": text}, **note) for index, text in enumerate(["cable", "Überlast"])]
+    (run / "history.jsonl").write_bytes(b"".join(map(encode, notes)))
+    for text in ("partition", "501", "01aabbc", "cable überlast", "key was stale", 'partition "was stale"'):
+        assert names(tmp_path, text=text) == "a", text
+    assert names(tmp_path, text="stale read") == ""

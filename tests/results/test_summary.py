@@ -158,7 +158,7 @@ def test_the_default_summary_leads_with_the_result() -> None:
         "",
         "Checkers      1 failed (5 anomalies), 2 passed",
         "Operations    12,345: 12,000 ok, 300 failed, 45 indeterminate",
-        "Faults        2 kill; 1 attempt skipped or ineffective",
+        "Faults        2 kill; 1 without effect",
         "Reads         stale reads met their guarantee, and even reached monotonic reads",
         "              (12 of 2,000 stale, by up to 310 ms)",
         "Availability  99.9 % of operations served, longest gap 7.26 s",
@@ -209,7 +209,7 @@ def test_an_unknown_cause_is_followed_by_the_circumstances() -> None:
 @pytest.mark.parametrize(
     ("verdict", "reached", "expected"),
     [
-        ("valid", "linearizable", "linearizable reads met their guarantee"),
+        ("valid", "linearizable", "linearizable (each saw the latest write)"),
         ("invalid", "causal", "linearizable reads missed their guarantee (linearizable), and reached causal"),
         ("unknown", "causal", "linearizable reads may have missed their guarantee (linearizable), and reached causal"),
     ],
@@ -224,3 +224,35 @@ def test_reads_are_compared_with_their_guarantee(verdict: str, reached: str, exp
 def test_only_warnings_that_may_explain_an_anomaly_accompany_it(kind: str, is_shown: bool) -> None:
     verdict = {"verdict": "invalid", "anomalies": [STALE], "gaps": [{"kind": kind, "text": "n1 logged KeyError."}]}
     assert ("n1 logged KeyError." in summary(verdict, width=80)) == is_shown
+
+
+@pytest.mark.parametrize(
+    ("checkers", "expected"),
+    [
+        ({"a: linearizable": {}, "b: linearizable-writes": {}}, "linearizable (they took"),
+        ({"a: linearizable": {}, "b: set-full": {}}, "linearizable in a (they took"),
+        ({"a: linearizable": {"operations": 0}}, None),
+        ({"a: linearizable": {"details": {"proven": False}}}, None),
+        ({"a: linearizable": {"details": {"not_promised": ["durability"]}}}, None),
+        ({"a: no-invented-values": {}}, None),
+    ],
+)
+def test_writes_are_called_linearizable_only_where_that_was_shown(checkers: dict, expected: str | None) -> None:
+    results = [{"checker": name, "verdict": "valid", "operations": 9, **own} for name, own in checkers.items()]
+    first = summary({"verdict": "valid", "checkers": results}).splitlines()[2]
+    assert first.startswith(f"Writes        {expected}") if expected else "Writes" not in first
+
+
+@pytest.mark.parametrize(
+    ("tested", "expected"),
+    [
+        ({"installed": True, "raftstorm": "0.11.0"}, "installed kv (raftstorm 0.11.0)"),
+        ({"commit": "abcdef012", "sources": "1", "clean": False}, "kv (commit abcdef0 with changes)"),
+        ({"commit": "abcdef012", "digest": "sha256:77", "version": "3.4"}, "kv (version 3.4, digest 77)"),
+        ({}, "kv (version unknown)"),
+    ],
+)
+def test_even_a_full_summary_names_the_build(tested: dict, expected: str, tmp_path: Path) -> None:
+    RunFolder(tmp_path).save_run({"tested": {"system": "kv", **tested}})
+    verdict = {"verdict": "valid", "tested": ["Something was tested."] * 90}
+    assert f"Tested        {expected}." in summary(verdict, tmp_path / "report.html", width=80).splitlines()

@@ -20,8 +20,8 @@
     const [one, other] = runs.map((run, k) => moved(run, k ? late : 0)), both = [one, other];
     const lines = (of) => both.map((run, k) => ({ name: `run ${k + 1}`, tone: TONES[k], times: run.times, values: of(run) }));
     return [
-      ...both.map((run, k) => Tracks.spans(`faults ${k + 1}`, run.faults, { most: 4 })),
-      ...both.map((run, k) => Tracks.spans(`leader ${k + 1}`, run.leaders, { most: 2 })),
+      ...both.map((run, k) => Tracks.spans(`faults ${k + 1}`, run.faults)),
+      ...both.map((run, k) => Tracks.spans(`leader ${k + 1}`, run.leaders)),
       Tracks.curves("ok/s", lines((run) => run.rate), (value) => `${Math.round(value)}`),
       Tracks.curves("p50", lines((run) => logs(run.p50)), ms),
       Tracks.curves("p99", lines((run) => logs(run.p99)), ms),

@@ -3,7 +3,7 @@
 (() => {
   const byId = (id) => document.getElementById(id);
   const MAX_LINES = 300;
-  let phase = "", source = null, over = false, timeline = null;
+  let phase = "", source = null, over = false, timeline = null, undrawn = [];
 
   function element(name, text, kind) {
     const created = document.createElement(name);
@@ -38,7 +38,7 @@
     const faults = now.faults.map((fault) => element("li", `${fault.text}${fault.until_s == null ? "" : `, until ${seconds(fault.until_s)}`}`));
     byId("faults").replaceChildren(...(faults.length ? faults : [element("li", "none", "soft")]));
     timeline ??= LiveTimeline(byId("timeline"));  // the page has a width now
-    timeline.update(now);
+    timeline.update(now, undrawn.splice(0));
   }
 
   function node(state) {
@@ -59,6 +59,8 @@
 
   function handleEvent(event) {
     if (event.event === "status") return status(event.status);
+    if (event.event === "timeline") { timeline?.clear(); undrawn = event.events; }
+    if (event.event === "fault") undrawn.push(event);
     if (event.event === "phase") { phase = event.text; byId("now").textContent = phase; }
     if (event.event === "gone") return end(event.text);
     if (event.text) logEvent(event);

@@ -1,7 +1,7 @@
-// The timeline of a run in progress, built from its status events with the same tracks as a report.
+// The timeline of a run in progress, built from its status and fault events with the same tracks as a report.
 "use strict";
 function LiveTimeline(frame) {
-  const us = (at_s) => at_s * 1e6, MAX_GAP = us(3), MINUTE = us(60), KEPT = 60 * MINUTE;
+  const us = (at_s) => at_s * 1e6, MINUTE = us(60), KEPT = 60 * MINUTE;
   const COLOURED = ["cuts-links", "stops-process", "pauses-process", "skews-clock"];  // same colours as in reports
   const axis = TimeAxis(0, MINUTE, 1e6), otherKinds = [];
   let latest = 0, seconds = new Map(), faults = new Map(), roles = [], nodes = new Map();
@@ -22,12 +22,12 @@ function LiveTimeline(frame) {
     roles = roles.filter((span) => span[2] >= before);
   }
 
-  // Extends a node's role up to this status, unless events were missed while the tab was hidden.
+  // Extends a node's role up to this status.
   function remember({ name, role, term }, row, at) {
-    const last = nodes.get(name), contiguous = last && at - last[2] < MAX_GAP;
-    if (contiguous) last[2] = at;
+    const last = nodes.get(name);
+    if (last) last[2] = at;
     if (role === null) nodes.delete(name);
-    else if (!contiguous || last[3] !== role || last[4] !== term) {
+    else if (!last || last[3] !== role || last[4] !== term) {
       const span = [row, at, at, role, term];
       roles.push(span);
       nodes.set(name, span);
@@ -45,18 +45,41 @@ function LiveTimeline(frame) {
     ];
   }
 
+  function rewind(at) {
+    for (const second of seconds.keys()) if (us(second + 1) > at) seconds.delete(second);
+    for (const [id, fault] of faults) if (fault.from >= at) faults.delete(id); else fault.to = Math.min(fault.to, at);
+    roles = roles.filter((span) => span[1] < at);
+    for (const span of roles) span[2] = Math.min(span[2], at);
+    nodes.clear();
+  }
+
+  function putFault({ fault, kind, effects = [], text }, from, to) {
+    faults.set(fault, { from, to, names: [text, kind], tone: tone({ kind, effects: effects.join() }) });
+  }
+
+  function addStatus(now) {
+    const at = us(now.at_s);
+    if (at < latest) rewind(at);
+    latest = at;
+    for (const one of now.seconds) seconds.set(Math.floor(one.at_s), one);
+    for (const fault of now.faults) putFault(fault, us(fault.since_s), at);
+    now.nodes.forEach((node, row) => remember(node, row, at));
+  }
+
+  // A short fault may begin and end between two statuses.
+  function addFault(event) {
+    const at = us(event.at_s);
+    if (faults.has(event.fault)) faults.get(event.fault).to = at;
+    else if (event.action === "begin" && event.outcome !== "fail") putFault(event, at, at);
+  }
+
   return {
-    // `now`: the status of docs/reference/control-protocol.md.
-    update(now) {
+    clear() { rewind(latest = 0); },
+    // `now` is the status of docs/reference/control-protocol.md, and `earlier` has the events that precede it.
+    update(now, earlier = []) {
       const at = us(now.at_s);
-      if (at < latest) { seconds = new Map(); faults = new Map(); roles = []; nodes = new Map(); }  // the simulation was rewound
-      latest = at;
-      for (const one of now.seconds) seconds.set(Math.floor(one.at_s), one);
-      for (const { fault, kind, effects = [], text, since_s } of now.faults) {
-        faults.set(fault, { kind, effects: effects.join(), from: us(since_s), to: at, names: [text, kind] });
-      }
-      for (const fault of faults.values()) fault.tone = tone(fault);
-      now.nodes.forEach((node, row) => remember(node, row, at));
+      for (const event of earlier) (event.event === "fault" ? addFault : addStatus)(event);
+      addStatus(now);
       forget(at - KEPT);
       timeline.replace(tracks(now.nodes.map((node) => node.name)));
       axis.grow(at, Math.max(0, at - KEPT));

@@ -23,7 +23,6 @@
     given.set("part", "0");
     try {
       found.innerHTML = await part(`?${given}`);
-      ready();
     } catch (error) {
       if (error.name !== "AbortError") showError(error);
     }
@@ -46,7 +45,6 @@
       found.querySelector("tbody").append(...rows.content.querySelectorAll("tr"));
       const next = rows.content.querySelector(".more");
       if (next) link.replaceWith(next); else link.remove();
-      ready();
     } catch (error) {
       if (error.name !== "AbortError") link.textContent = "The server is not responding: try again";
     }
@@ -67,5 +65,6 @@
   found.addEventListener("click", (event) => {
     if (event.target.matches(".more")) { event.preventDefault(); older(event.target); }
   });
+  new MutationObserver(ready).observe(found, { childList: true });
   ready();
 })();

@@ -2,6 +2,7 @@
 "use strict";
 (() => {
   const bar = document.getElementById("picked"), found = document.getElementById("found");
+  if (!bar) return;  // there are no runs
   const KEY = "raftstorm-picked", MAX_RUNS = 2;
   let picked = [];
 

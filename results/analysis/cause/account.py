@@ -106,10 +106,7 @@ def _effect(fault: Fault, node: str, evidence: Evidence) -> str:
     if Effect.SKEWS_CLOCK in fault.effects and offset_s is not None and "period_s" not in fault.details:
         offset = format_duration(round(abs(offset_s) * 1e9))
         return f"had its clock {offset} {'ahead' if offset_s > 0 else 'behind'} {until}"
-    # A variant of one word, such as "leader", names only the target.
-    variant = fault.variant.partition("@")[0]
-    name = variant if "-" in variant else fault.details.get("shape") or fault.kind
-    return f"was under the fault {plain(name, 40)} {until}"
+    return f"was under the fault {fault.kind}{f' ({fault.size})' if fault.size else ''} {until}"
 
 
 def _effect_on_links(fault: Fault, node: str, until: str) -> str | None:

@@ -23,7 +23,8 @@ PROBING: Final = "probing"
 ROUNDING_NS: Final = 1_000_000
 """Earlier releases stored the time of a finding to the millisecond."""
 INDEX_CHECKERS: Final = ("sequential-by-index", "linearizable-by-index", "stale-by-index")
-_INDEX_KINDS: Final = ("index-behind", "index-went-back", "shared-index", "impossible-index")
+OLD_INDEX_KINDS: Final = ("index-behind", "index-went-back")
+INDEX_KINDS: Final = (*OLD_INDEX_KINDS, "shared-index", "impossible-index")
 PROPERTIES: Final = {
     "two-leaders": "one-leader-a-term",
     "voted-twice": "one-vote-a-term",
@@ -63,7 +64,7 @@ def is_final_check(anomaly: StoredAnomaly, model: RunModel) -> bool:
 
 def is_about_indexes(anomaly: StoredAnomaly) -> bool:
     """Returns True for an anomaly in log indexes, which is harder to understand than one in values."""
-    return anomaly.kind in _INDEX_KINDS or anomaly.checker.rpartition(": ")[2] in INDEX_CHECKERS
+    return anomaly.kind in INDEX_KINDS or anomaly.checker.rpartition(": ")[2] in INDEX_CHECKERS
 
 
 def is_declared_failure(anomaly: StoredAnomaly) -> bool:

@@ -10,6 +10,7 @@ from __future__ import annotations
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from itertools import islice
 from typing import Final, NamedTuple
 
 import msgspec
@@ -17,6 +18,7 @@ import msgspec
 from raftstorm.checkers.cluster.node_timelines import Leadership
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import OBSERVING
+from raftstorm.checkers.servers.stack_traces import FATAL_SEVERITY, severity
 from raftstorm.results.analysis.cause.disruptions import NEAR_NS, POLL_NS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.model.logs.lines import ARRIVAL_NS, WARNING, Line, find_timestamp
@@ -29,6 +31,7 @@ BEFORE_NS: Final = 500_000_000
 """Lines logged up to this long before the invocation are included."""
 MAX_CHARACTERS: Final = 120
 MAX_UNCERTAINTY_NS: Final = 1_000_000_000
+LAST_ERRORS: Final = 10
 MIN_REPEATS: Final = 3
 ROUTINE_FACTOR: Final = 3
 """A template is routine if each node logs it more than this often for each fault."""
@@ -126,7 +129,7 @@ def _with_number(
 
 
 def rare_lines(log: str, begin: int, end: int, evidence: Evidence, near: Sequence[int]) -> list[Line]:
-    """Returns a line for each rare template in a period: the rarest first, and then the closest to the times `near`.
+    """Returns a line for each rare template in a period: the most severe, the rarest, then the closest to `near`.
 
     A template is rare if there is at most one line for each node and fault, and the node's first start had none."""
     limit = len(evidence.nodes) * max(1, len(evidence.faults))
@@ -134,13 +137,13 @@ def rare_lines(log: str, begin: int, end: int, evidence: Evidence, near: Sequenc
     main_ns = next((phase.begin or 0 for phase in evidence.phases if phase.name == "main"), 0)
     at_start = {template for line, template in lines if (line.time or 0) < main_ns}
     ranked = [
-        (count, min(abs(line.time - time) for time in near), line, template)
+        (-severity(line.text), count, min(abs(line.time - time) for time in near), line, template)
         for line, template in lines
-        if line.timestamp and line.time is not None and max(begin, 0) <= line.time <= end
+        if line.time is not None and max(begin, 0) <= line.time <= end and _stands_alone(line)
         if template and template not in at_start and (count := evidence.template_counts[template]) <= limit
     ]
     closest: dict[Template, Line] = {}
-    for _, _, line, template in sorted(ranked):
+    for *_, line, template in sorted(ranked):
         closest.setdefault(template, line)
     return [line for line in closest.values() if not NETWORK_ERROR.search(line.text)]
 
@@ -184,16 +187,16 @@ def lasting_error(node: str, begin: int, end: int, evidence: Evidence) -> Claim 
     familiar = {template(line) for line in errors if line.log != node or line.time < begin}
     repeats = Counter(map(template, own))
     in_second_half = (line for line in reversed(own) if line.time >= (begin + end) // 2)
-    for line in in_second_half:
+    for line in sorted(in_second_half, key=lambda line: -severity(line.text)):
         if template(line) not in familiar and repeats[template(line)] >= MIN_REPEATS:
             return line.claim()
     return None
 
 
 def last_error(log: str) -> str:
-    """Returns the message of a log's last error, other than those of peers that could not be reached, or ""."""
+    """Returns the most severe of a log's last errors, other than those of peers that could not be reached, or ""."""
     errors = (line for line in reversed(log.splitlines()) if _ERROR.search(line) and not NETWORK_ERROR.search(line))
-    return next(map(log_message, errors), "")
+    return log_message(max(islice(errors, LAST_ERRORS), key=severity, default=""))
 
 
 def last_line(logs: Sequence[str], topic: re.Pattern[str], begin: int, end: int, evidence: Evidence) -> Claim | None:
@@ -265,8 +268,13 @@ def _timed_lines(log: str, evidence: Evidence) -> Iterator[LogLine]:
 def with_times(lines: Sequence[Line], log: str) -> Iterator[LogLine]:
     """Yields those lines of a log whose timestamps can be aligned with the history."""
     for line in lines:
-        if line.time is not None and line.timestamp and line.latest - line.earliest <= MAX_UNCERTAINTY_NS:
+        if line.time is not None and _stands_alone(line) and line.latest - line.earliest <= MAX_UNCERTAINTY_NS:
             yield LogLine(line.time, line.number, line.text, log, line.earliest, line.latest)
+
+
+def _stands_alone(line: Line) -> bool:
+    """A line without a timestamp continues a message, and is quoted only if it is the fatal part."""
+    return bool(line.timestamp) or severity(line.text) == FATAL_SEVERITY
 
 
 def log_message(line: str) -> str:

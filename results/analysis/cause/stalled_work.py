@@ -17,6 +17,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.progress import IN_PROGRESS_NS, NO_ADVANCE, NS, STALLED, Pause
 from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.servers.stack_traces import severity
 from raftstorm.results.analysis.cause.account import describe_candidates, event_from_side
 from raftstorm.results.analysis.cause.disruptions import crash_effect, not_known, victims
 from raftstorm.results.analysis.cause.evidence import Evidence
@@ -101,7 +102,7 @@ def stall_cause(position: int, anomaly: StoredAnomaly, evidence: Evidence) -> Ca
 
 
 def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: Evidence) -> list[Claim]:
-    """Quotes the first error that the replica or a worker logged in a period, or else a sole worker's last line.
+    """Quotes the worst error that the replica or a worker logged in a period, or else a sole worker's last line.
 
     A worker is a service that calls others, and that clients do not connect to."""
     nodes = mappings(evidence.run.get("topology"))
@@ -110,9 +111,9 @@ def logged_reason(since_ns: int, until_ns: int, replica: str | None, evidence: E
     for node in [replica] if replica else workers:
         lines = [line for line in evidence.log_lines(node) if line.text.strip()]
         lines = [line for line in lines if line.time is None or since_ns <= line.time <= until_ns]
-        for position, line in enumerate(lines):
-            severity = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
-            if severity and _ERROR.search(severity[0]) and not NETWORK_ERROR.search(line.text):
+        for position, line in sorted(enumerate(lines), key=lambda each: -severity(each[1].text)):
+            level = WARNING.search(line.text)  # only the first level counts: a warning may quote an error
+            if level and _ERROR.search(level[0]) and not NETWORK_ERROR.search(line.text):
                 return [_quote(node, "logged", line, _exception(lines[position + 1 :]))]
         if timed := [line for line in lines if line.timestamp]:
             last_lines.append(_quote(node, "last logged", timed[-1]))

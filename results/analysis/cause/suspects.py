@@ -13,6 +13,7 @@ from raftstorm.checkers.formatting.operation_text import is_delete, observed_val
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.operation import ADDITIONS, BLIND_WRITES
+from raftstorm.results.analysis.cause.direct_violations import OLD_INDEX_KINDS
 from raftstorm.results.analysis.cause.disruptions import (
     LOCAL_READS,
     NEAR_NS,
@@ -77,7 +78,16 @@ def find_suspects(
         for node in servers_of(write, evidence):
             periods.setdefault(node, (write_ns, min(write.done_ns + REPLICATION_NS, wrong.done_ns)))
     others = evidence.operations_at(op.invoked for op in needed[-MAX_DESCRIBED:] if op is not wrong and op.node)
+    if kind in OLD_INDEX_KINDS:
+        return Suspects(periods, [*map(_index_event, others), replace(_index_event(wrong), fact=FAILURE)], write_ns)
     return Suspects(periods, [*map(_operation_event, others), _failure_event(wrong, miss)], write_ns)
+
+
+def _index_event(operation: Operation) -> Claim:
+    """Names the log index in place of the value, which may well be correct."""
+    if operation.completion is None or (index := operation.completion.log_index) is None:
+        return _operation_event(operation)
+    return operation_claim(f"reported log index {index} ({describe_operation(operation)})", operation)
 
 
 def _failure_event(wrong: Operation, miss: Miss | None) -> Claim:

@@ -13,6 +13,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.servers.stack_traces import FATAL_SEVERITY, severity
 from raftstorm.results.analysis.cause.account import describe_candidates, event_from_side
 from raftstorm.results.analysis.cause.damaged_files import lost_files
 from raftstorm.results.analysis.cause.disruptions import (
@@ -106,8 +107,22 @@ def _rare_line(suspects: Suspects, evidence: Evidence, *, only_warnings: bool) -
         for line in with_times(rare_lines(log, max(end - NEAR_NS, suspects.write_ns), end, evidence, near=[end]), log)
         if concerns_group(line, evidence) and line.claim().text not in suspects.error
     ]
+    lines.sort(key=lambda line: -severity(line.text))
     warnings = [line for line in lines if WARNING.search(line.text)]
     return [line.claim() for line in (warnings if warnings or only_warnings else lines)[:1]]
+
+
+def _fatal_line(suspects: Suspects, evidence: Evidence) -> list[Claim]:
+    """A node that crashed or stopped serving logged an unusual fatal error since it was last well."""
+    if suspects.error or any(event.operation is not None for event in suspects.events):
+        return []
+    lines = (
+        line
+        for node, (begin, end) in suspects.periods.items()
+        for line in with_times(rare_lines(node, begin, end + NEAR_NS, evidence, near=[end]), node)
+        if severity(line.text) == FATAL_SEVERITY
+    )
+    return [line.claim() for line in islice(lines, 1)]
 
 
 def explanation(suspects: Suspects, related: Related, evidence: Evidence, prefix: str = "") -> list[Claim]:
@@ -130,7 +145,16 @@ def with_account(cause: Cause, suspects: Suspects, related: Related, evidence: E
         faults.append(replace(event, text=event.text + lost_files(fault, event.node or "")))
     tied = _tied_events(suspects, evidence)
     named = [*islice(_value_named(suspects, evidence), 2)]
-    context = [*faults[:1], *tied[:1], *named[:1], *faults[1:2], *tied[1:], *named[1:], *faults[2:]]
+    context = [
+        *faults[:1],
+        *_fatal_line(suspects, evidence),
+        *tied[:1],
+        *named[:1],
+        *faults[1:2],
+        *tied[1:],
+        *named[1:],
+        *faults[2:],
+    ]
     if len(context) < MAX_CONTEXT:
         context += _rare_line(suspects, evidence, only_warnings=len(context) > 1 or bool(suspects.error))
     distinct: dict[object, Claim] = {}

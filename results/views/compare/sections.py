@@ -208,9 +208,12 @@ def _faults(sides: Sides) -> Iterable[Row]:
         assert either is not None
         began_s = None if one is None or other is None else (one.from_ns / 1e9, other.from_ns / 1e9)
         tone = Tone.OTHER if began_s is None else Tone.SAME
-        what = f"{either.kind} {either.variant}".strip()
         yield Row(
-            what, _describe_fault(one, recovery[0]), _describe_fault(other, recovery[1]), tone=tone, began_s=began_s
+            either.kind,
+            _describe_fault(one, recovery[0]),
+            _describe_fault(other, recovery[1]),
+            tone=tone,
+            began_s=began_s,
         )
 
 
@@ -221,7 +224,7 @@ def _describe_fault(fault: Fault | None, recovery: Mapping[str, Recovery]) -> st
     until = f"–{fault.ended.time / 1e9:.1f} s" if fault.lifted and fault.ended is not None else " s on"
     row = recovery.get(fault.id, Recovery())
     times = [f"{title} {time_text(ms)}" for name, title in RECOVERY[:2] if (ms := getattr(row, name)) is not None]
-    when = ", ".join(part for part in (f"{fault.from_ns / 1e9:.1f}{until}", fault.targets) if part)
+    when = ", ".join(part for part in (f"{fault.from_ns / 1e9:.1f}{until}", fault.targets, fault.size) if part)
     return f"{when}: {', '.join(times)}" if times else when
 
 

@@ -107,7 +107,7 @@ def fault_rows(faults: Sequence[Fault], colours: Mapping[str, int], end_ns: int)
             "label": fault.label,
             "kind": fault.kind,
             "name": fault.name,
-            "brief": " ".join(part for part in (fault.label, fault.kind, fault.variant) if part),
+            "brief": " ".join(part for part in (fault.label, fault.kind, fault.targets) if part),
             "colour": colours[fault.kind],
             "from": microseconds(fault.from_ns),
             "to": microseconds(fault.to_ns(end_ns)),

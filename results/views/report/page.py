@@ -30,7 +30,7 @@ from raftstorm.results.analysis.read_consistency import modes, stale_reads
 from raftstorm.results.model.fault_intervals import kind_colours, note_text
 from raftstorm.results.model.run_data import RunData, from_history, load_run
 from raftstorm.results.storage.claims import Claim
-from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name
+from raftstorm.results.storage.recorded_cluster import recorded_backend, system_name, tested_build
 from raftstorm.results.storage.replay_command import documented_options
 from raftstorm.results.storage.store import write_atomically
 from raftstorm.results.storage.stored_verdict import Availability, decode_verdict
@@ -46,6 +46,7 @@ from raftstorm.results.storage.untrusted_values import (
 )
 from raftstorm.results.views import availability_text, formatting
 from raftstorm.results.views.event_lanes import event_lanes
+from raftstorm.results.views.guarantee_text import guarantees
 from raftstorm.results.views.headline import anomaly_title, headline
 from raftstorm.results.views.isolation_text import isolation_lines
 from raftstorm.results.views.report import timeline_tracks
@@ -87,10 +88,10 @@ MAX_CHARACTERS: Final = 1200
 _PUNCTUATION: Final = re.compile(r"^([\s,;:.]*)(.*?)([\s,;:]*)$", re.DOTALL)
 
 
-def render(run_folder: Path, recording: Recording | None = None) -> Path:
+def render(run_folder: Path, recording: Recording | None = None, *, is_running: bool = False) -> Path:
     """Writes report.html into the run directory and returns its path. Raises StoreError if it cannot be written."""
     path = Path(run_folder)
-    html = page(load_run(path, recording))
+    html = page(load_run(path, recording, is_running=is_running))
     report = path / "report.html"
     write_atomically(report, html.encode("utf-8", "replace"))
     return report
@@ -139,6 +140,8 @@ def _template_variables(data: RunData) -> dict[str, Any]:
     colours = kind_colours(model.faults)
     context = DiagramContext(model.faults, colours, model.leader_periods, model.end_ns)
     word, sentence = formatting.describe_verdict(data.verdict)
+    if data.is_running:
+        word, sentence = "Running", "This page shows what has been recorded so far. The history is checked at the end."
     others = [event for event in model.nemesis if event.fault is None]  # notes, load changes and final steps
     return {
         **_assets(),
@@ -151,6 +154,9 @@ def _template_variables(data: RunData) -> dict[str, Any]:
         "run": model.run,
         "system": system_name(model.run),
         "verdict": verdict,
+        "build": tested_build(model.run),
+        "guarantees": guarantees(verdict),
+        "running": data.is_running,
         "word": word,
         "sentence": sentence,
         "results": formatting.worst_first(verdict.checkers),

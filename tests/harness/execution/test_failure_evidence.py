@@ -94,7 +94,7 @@ def check_failed_run(folder, prefix, phrases, omitted):
     assert folder.run()["data"] == {
         "n1": {
             "files": {f"{prefix}state": 4},
-            "omitted": {f"{prefix}login": "has a masked value", f"{prefix}link": "a link or a special file", **omitted},
+            "omitted": {f"{prefix}login": "has a masked value", f"{prefix}link": "a link", **omitted},
         }
     }
     assert (folder.path / f"nodes/n1/data/{prefix}state").read_text() == "torn"
@@ -151,6 +151,9 @@ def test_the_limit_names_what_it_leaves_out_and_ignores_preallocated_space(tmp_p
     for name, content in {"wal": b"ab" + bytes(8), "db": b"1234567", "large": b"12", "../outside": b""}.items():
         if copy.admits(name, len(content)):
             copy.add(name, content)
+    pipe = tarfile.TarInfo("pipe")
+    pipe.type = tarfile.FIFOTYPE
+    copy.add("pipe", (pipe, None))
     assert (copy.sizes, [*copy.omitted]) == ({"wal": 10, "db": 7}, ["large"])
     assert (tmp_path / "data/wal").read_bytes() == b"ab" + bytes(8)
 

@@ -2,12 +2,14 @@
 
 from __future__ import annotations
 
+import shutil
 from pathlib import Path
 
 import pytest
 
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nightly.config import read_config
+from raftstorm.harness.plugins.node.bundle import shipped_source
 from tests.command import command
 from tests.paths import ROOT
 
@@ -155,3 +157,13 @@ def test_invalid_options(
     assert command("nightly", write_config(GOOD), *arguments) == 3
     assert capsys.readouterr().err == f"raftstorm: {message}\n"
     assert [path.name for path in folder.iterdir()] == ["night.toml"]
+
+
+@pytest.mark.processes
+def test_a_checkout_tests_its_own_node(tmp_path: Path) -> None:
+    file = tmp_path / "night.toml"
+    cell = '[[cell]]\ncluster = "sim"\nname = '
+    file.write_text(f'{cell}"own"\n{cell}"other"\nnode-source = "{shipped_source()}"')
+    assert read_config(str(file)).cells[0].experiment.node_source is None
+    own = shutil.copytree(shipped_source(), tmp_path / "node_image")
+    assert [cell.experiment.node_source for cell in read_config(str(file)).cells] == [str(own), str(shipped_source())]

@@ -28,7 +28,9 @@ def event(**fields: Any) -> Event:
 
 
 def fault(action: str) -> Event:
-    return event(process=NEMESIS, f="kill", fault="f1", value={"action": action, "variant": "leader"})
+    return event(
+        process=NEMESIS, f="kill", fault="f1", value={"action": action, "variant": "leader", "targets": ["n2"]}
+    )
 
 
 @pytest.fixture
@@ -76,7 +78,7 @@ def test_a_broken_pipe_does_not_end_the_run(progress: Progress) -> None:
 def test_active_faults(progress: Progress) -> None:
     progress.observe(event())
     progress.observe(fault("begin"))
-    assert "faults: kill leader" in progress.line()
+    assert "faults: kill n2" in progress.line()
     progress.observe(fault("end"))
     assert "faults: none" in progress.line()
 

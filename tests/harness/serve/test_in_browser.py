@@ -112,7 +112,7 @@ def test_two_runs_are_aligned_at_a_fault(page: Page, tmp_path: Path) -> None:
     with served(tmp_path / "runs") as server:
         page.goto(f"{server.url}compare?run=longer&run=monday/failures/shorter")
         caption = page.locator("#aligned")
-        expect(caption).to_have_text("Aligned at partition isolate-leader. Run 2 is drawn 1.6 s later.")
+        expect(caption).to_have_text("Aligned at partition. Run 2 is drawn 1.6 s later.")
         page.click("#from-begin")
         expect(caption).to_have_text("Aligned at the start.")
         page.locator("[data-began]").nth(2).click()

@@ -159,5 +159,5 @@ def test_one_bug_is_one_failure_whichever_checkers_report_it(tmp_path: Path) -> 
     with served(tmp_path) as server:
         failures, runs = server.get("/failures/").text, server.get("/").text
     assert sorted(re.findall(r'class="name"><a href="one[^>]*>([\w ]+)', failures)) == ["lost write", "stale read"]
-    assert re.findall(r"<p><b>([\w-]+)</b>", runs) == ["stale-read", "lost-write"]
+    assert re.findall(r"<p><b>([\w ]+)</b>", runs) == ["stale read", "lost write"]
     assert "more failure" not in runs

@@ -23,7 +23,7 @@ def listed(page: str) -> list[str]:
     [
         ("", ["twice", "rival", "quiet", "stale"]),
         ("text=stale+read", ["rival", "stale"]),
-        ("text=st", ["rival", "stale"]),
+        ("text=r8", ["rival"]),
         ("system=etcd&verdict=invalid", ["twice"]),
         ("rule=votes-are-kept&seed=502", ["rival"]),
         ("seed=no+number&commit=03aa", ["twice"]),

@@ -94,7 +94,8 @@ def test_junit_has_one_case_per_bug(
     folder = store(tmp_path, 1, flatten_groups(failure_groups({}, verdict)))
     write_outputs(folder, [], expected)
     junit = ElementTree.parse(folder / "junit.xml")
-    assert (len(junit.findall(".//failure")), len(junit.findall(".//skipped"))) == (red, covered)
+    assert len(junit.findall(".//*[@name='runs']/failure")) == bool(red)
+    assert (len(junit.findall(".//*[@name!='runs']/failure")), len(junit.findall(".//skipped"))) == (red, covered)
 
 
 def test_consequences_are_folded_into_their_cause() -> None:

@@ -75,6 +75,7 @@ def test_summaries(nights: tuple[Path, Path]) -> None:
         "NEW    stale read, 3 cells   10 of 119   0000001..0000002",
         "KNOWN  held twice, 3 cells   16 of 119   since 1 December, expected",
         "GONE?  lost write            3 of 40 before, 0 of 39 now; 14 more runs to confirm",
+        "Tested: raft (commit 0000002).",
         "stale read: stale-read, details",
         f"  replay: raftstorm replay {artifact}",
     ]
@@ -87,7 +88,10 @@ def test_summaries(nights: tuple[Path, Path]) -> None:
 
 
 def test_result_without_failures(tmp_path: Path) -> None:
-    assert write_outputs(write_nightly(tmp_path, 1, runs=2), [], []) == "No failures. 6 runs: 6 valid."
+    assert (
+        write_outputs(write_nightly(tmp_path, 1, runs=2), [], [])
+        == "No failures. 6 runs: 6 valid.\nTested: raft (commit 0000001)."
+    )
     assert (
         write_outputs(write_nightly(tmp_path, 2, runs=0), [], [])
         == "Inconclusive. 0 runs.\nNot fully checked: no runs were executed."
@@ -98,7 +102,7 @@ def test_result_without_failures(tmp_path: Path) -> None:
         "Inconclusive. 5 runs: 5 valid.\nNot fully checked: the canary was not found."
     )
     change(folder, 0, outcome=Outcome.INVALID)
-    assert write_outputs(folder, [], []) == "No failures. 5 runs: 5 valid."
+    assert write_outputs(folder, [], []) == "No failures. 5 runs: 5 valid.\nTested: raft (commit 0000001)."
 
 
 def test_many_failures_fit_on_one_screen(tmp_path: Path) -> None:
@@ -153,7 +157,7 @@ def test_junit_names_are_stable(nights: tuple[Path, Path]) -> None:
     assert {after[name] for name in lost} == {"passed"}
     assert after["raftstorm.deep", "register: linearizable: stale-read"] == "failure"
     assert after["raftstorm.deep", "lock: exclusion: held-twice"] == "skipped"
-    assert after["raftstorm.deep", "runs"] == "passed"
+    assert after["raftstorm.deep", "runs"] == "failure"
 
 
 def test_inconclusive_cell_is_a_junit_error(tmp_path: Path) -> None:
@@ -242,7 +246,10 @@ def test_unreadable_journal(tmp_path: Path) -> None:
         write_outputs(tmp_path, [], [])
     good, bad = write_nightly(tmp_path, 1, runs=1), write_nightly(tmp_path, 2, runs=1)
     (bad / JOURNAL).write_text("[]\n")
-    assert write_outputs(good, [bad, tmp_path / "none"], []) == "No failures. 3 runs: 3 valid."
+    assert (
+        write_outputs(good, [bad, tmp_path / "none"], [])
+        == "No failures. 3 runs: 3 valid.\nTested: raft (commit 0000001)."
+    )
     with pytest.raises(StoreError, match="is corrupt"):
         write_outputs(bad, [], [])
 
@@ -271,7 +278,9 @@ def test_junit_gives_each_cell_its_own_cause(tmp_path: Path) -> None:
     runs = [{"cell": cell, "failures": (ObservedFailure(STALE, "stale", cause=text),)} for cell, text in causes.items()]
     write_outputs(folder := write_entries(tmp_path / "night-01", *runs), [], [])
     for cell, cause in causes.items():
-        failure = ElementTree.parse(folder / "junit.xml").find(f".//*[@classname='raftstorm.{cell}']/failure")
+        failure = ElementTree.parse(folder / "junit.xml").find(
+            f".//*[@classname='raftstorm.{cell}'][@name!='runs']/failure"
+        )
         assert re.findall("Cause: (.*)", failure.text) == [cause]
 
 

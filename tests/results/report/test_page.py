@@ -101,7 +101,7 @@ def test_every_section_is_there(page: Page, section: str) -> None:
         "1 of 8 checkers failed.",
         "process 902 read 100041 from r0",
         "raftstorm replay ",
-        "#1 partition isolate-leader",
+        "#1 partition n",
         "n1 (term 3), n3 (term 4)",
         "Cause: n1 still answered as the leader of term 3 while n3 led term 4",
         "packets_dropped",

@@ -5,7 +5,7 @@ const Tracks = (() => {
   const times = (from, to) => `${Raftstorm.seconds(from, 3)} to ${Raftstorm.seconds(to, 3)}`;
 
   // Named spans, packed into lanes. The parts outside `sure` [from, to] are hatched.
-  function spans(name, items, { most = 6 } = {}) {
+  function spans(name, items, { most = Infinity } = {}) {
     const lanes = Raftstorm.lanes(items), shown = Math.min(Math.max(...lanes, -1) + 1, most);
     return {
       name, height: shown * LANE,

@@ -1,0 +1,3 @@
+// Gives the keyboard to the embedded page, which is the one that scrolls.
+"use strict";
+document.getElementById("report").focus();

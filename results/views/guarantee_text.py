@@ -1,0 +1,51 @@
+"""Says in plain words which guarantees the writes and the reads of a valid run have met."""
+
+from __future__ import annotations
+
+from typing import Final
+
+from raftstorm.checkers.verdict import Verdict
+from raftstorm.results.analysis.read_consistency import Mode, modes
+from raftstorm.results.storage.stored_verdict import StoredVerdict
+from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.availability_text import time_text
+
+_WRITE_CHECKERS: Final = ("linearizable", "linearizable-writes")
+_LEVELS: Final = {
+    "linearizable": ("linearizable", "each saw the latest write"),
+    "sequential": ("sequentially consistent", "never back in time"),
+    "eventual": ("eventually consistent", "they agreed in the end"),
+}
+
+
+def guarantees(verdict: StoredVerdict) -> dict[str, str]:
+    """Returns a text for "Writes" and one for "Reads", each only if a checker has shown it."""
+    if verdict.verdict != Verdict.VALID or verdict.source:
+        return {}
+    used = [mode for mode in modes(verdict) if mode.reads != 0]
+    are_met = all(mode.verdict == Verdict.VALID and mode.promised for mode in used)
+    texts = {"Writes": _writes(verdict), "Reads": "; ".join(map(_reads, used)) if are_met else ""}
+    return {label: text for label, text in texts.items() if text}
+
+
+def _writes(verdict: StoredVerdict) -> str:
+    workloads, shown = set(), set()
+    for result in verdict.checkers:
+        workload, _, name = result.checker.rpartition(": ")
+        workloads.add(workload)
+        # A result is also valid if its anomalies were left out, because their promise was withdrawn.
+        if name in _WRITE_CHECKERS and result.outcome == Verdict.VALID and not result.details.get("not_promised"):
+            shown.add(workload)
+    scope = f" in {plain(', '.join(sorted(shown)))}" if workloads - shown - {""} else ""
+    return f"linearizable{scope} (they took effect in one order that fits real time)" if shown else ""
+
+
+def _reads(mode: Mode) -> str:
+    level, meaning = next(
+        (_LEVELS[each] for each in _LEVELS if each in mode.promised), (mode.promised[0], "as promised")
+    )
+    if mode.more and mode.reached:
+        meaning += f"; even {mode.reached[0]}"
+    if mode.stale:
+        meaning += f"; {mode.stale:,} stale, by up to {time_text(mode.milliseconds.get('max', 0))}"
+    return f"{mode.reads:,} {level} ({meaning})" if mode.reads else f"{level} ({meaning})"
