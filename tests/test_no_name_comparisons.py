@@ -46,6 +46,16 @@ RULES = {
             "checkers/raft_invariants.py": {"membership"},
             "harness/simulation/bundled/": {"membership"},
             "harness/simulation/external/": {"membership"},
+            # The words that users type at the prompt:
+            "harness/run/steering/phrasing.py": {
+                "kill",
+                "pause",
+                "partition",
+                "clock",
+                "packets",
+                "restart",
+                "terminate",
+            },
             # The actions of a trigger's steps:
             "harness/simulation/triggers/": {"kill", "pause", "power", "replace"},
             "harness/exploring/real_search/": {"kill", "pause", "power", "terminate", "membership"},

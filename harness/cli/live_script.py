@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import shlex
 import signal
 from collections.abc import Iterator
@@ -22,6 +23,8 @@ REDUNDANT_EVENTS: Final = ("status", "back")
 """Events that only repeat a response."""
 CLOSING_COMMANDS: Final = ("wait until healed", "wait until serving --for 20s")
 """On real nodes, the last fault of a script lasts as long as the script asks, and clients see its aftermath."""
+_HAS_NUMBER_SIGN: Final = re.compile(r"\s*(note\s|\w+(\s+#\d+)+\s*$)")
+"""In a note, and in the label of a fault, "#" begins no comment."""
 SIGNAL_CHECK_S: Final = 0.2
 """Python handles a signal that arrives just before `select` blocks only when `select` returns."""
 
@@ -133,7 +136,7 @@ class SimulatorScript(LiveScript):
 
 def _split(line: str) -> list[str]:
     try:
-        return shlex.split(line, comments=line.split()[:1] != ["note"])  # a note may contain "#"
+        return shlex.split(line, comments=not _HAS_NUMBER_SIGN.match(line))
     except ValueError as error:
         raise BadInput(f"Cannot parse this line ({error}).") from error
 

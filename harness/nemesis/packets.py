@@ -103,6 +103,7 @@ class PacketFault:
     needs: str = "packets"
     exclusive: bool = False
     effects: Effects = frozenset({Effect.IMPAIRS_LINKS})
+    positional: str = "links"
 
     @cached_property
     def variants(self) -> Mapping[str, Variant]:

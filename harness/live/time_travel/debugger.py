@@ -201,14 +201,13 @@ class Debugger:
     def _execute(self, words: Sequence[str]) -> Response | Advance:
         if not words:
             raise BadInput(parser.NO_COMMAND)
+        if self._controller is not None and not self._finished:
+            words = self._controller.interpret(words, self._verbs)
         verb, *rest = words
-        verb = parser.EARLIER_VERBS.get(verb, verb)
         if verb in _UNLOGGED:
             return _UNLOGGED[verb](self, rest)
-        if verb not in self._verbs and not verb.startswith("-") and not self._finished:
-            if self._controller is None:
-                raise BadInput(f"{verb!r} is not available before the first leader is elected.")
-            raise parser.unknown_command(verb, self._verbs)
+        if verb not in self._verbs and self._controller is None and not self._finished:
+            raise BadInput(f"{verb!r} is not available before the first leader is elected.")
         if self._finished:
             if verb == "stop":
                 return self._end()

@@ -7,6 +7,7 @@ same way. The controller runs in the run's own world, real or virtual.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -20,16 +21,26 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Command, End, Load, Note, check_command
 from raftstorm.harness.nemesis.fault_arguments import FOLLOWER, KEY, named_groups, node_list, select_group, target_names
 from raftstorm.harness.nemesis.nemesis import leader_of
+from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.nemesis.targets import LEADER, without_leader
 from raftstorm.harness.plugins.fault import IN_ROLE, ClusterView, FaultKind, NoTarget, all_variants
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
+from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.steering import parser
 from raftstorm.harness.run.steering.client_stats import ClientStats
-from raftstorm.harness.run.steering.event_text import describe_event, group_text, leader_text, leadership_text
+from raftstorm.harness.run.steering.event_text import (
+    describe_among,
+    describe_event,
+    group_text,
+    leader_text,
+    leadership_text,
+)
 from raftstorm.harness.run.steering.help_text import HELP_COMMANDS, SIMULATOR_VERBS, help_text, simulator_only
-from raftstorm.harness.world import Future, World
+from raftstorm.harness.run.steering.phrasing import Phrasing
+from raftstorm.harness.run.steering.random_faults import default_kinds, endless_schedule
+from raftstorm.harness.world import Future, Task, World
 from raftstorm.results.model.fault_intervals import load_text
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.sanitize import printable
@@ -83,7 +94,11 @@ class Controller:
         load: float | None,
         drawn: bool = False,
         topology: Topology | None = None,
+        plan: Plan | None = None,
     ) -> None:
+        self._plan = plan
+        self._has_schedule = drawn
+        self._default_faults: Task[None] | None = None
         self._topology = topology
         self._world = world
         self._kinds = kinds
@@ -124,21 +139,55 @@ class Controller:
             raise BadInput(MAIN_PHASE_ENDED)
         if not request:
             raise BadInput(parser.NO_COMMAND)
-        verb, *rest = request
-        verb = parser.EARLIER_VERBS.get(verb, verb)
+        verb, *rest = words = self.interpret(request, [*self.verbs, *_VERBS])
         if verb in _VERBS and verb not in self._kinds:  # a client's fault may be older than a command of its name
             response: dict[str, Any] = await _VERBS[verb](self, rest)
             return response
-        if verb not in self._kinds and verb not in parser.SHORTCUTS and not verb.startswith("-"):
-            if verb in SIMULATOR_VERBS:  # the simulator executes these itself
-                raise simulator_only(verb)
-            if verb in plugins.names("fault"):
-                raise BadInput(f"This run does not support {verb} faults. Available: {', '.join(self._kinds)}.")
-            raise parser.unknown_command(verb, self.verbs)
+        return await self._inject(self._parse_fault(words))
+
+    def interpret(self, typed: Sequence[str], verbs: Sequence[str]) -> list[str]:
+        """Returns the standard form of a command. Raises BadInput, with the nearest command that is valid."""
+        phrasing = Phrasing(self._kinds, ClusterView(self._nodes, topology=self._topology), self._fault_status())
+        words = phrasing.standard(typed)
+        if words[0] not in verbs and words[0] in SIMULATOR_VERBS:
+            raise simulator_only(words[0])
+        if words[0] not in verbs and words[0] in plugins.names("fault"):
+            raise BadInput(f"This run does not support {words[0]} faults. Available: {', '.join(self._kinds)}.")
+        try:
+            return self._checked(words, verbs)
+        except BadInput as error:
+            for other in phrasing.alternatives(words, verbs):
+                with suppress(BadInput):
+                    nearest = self._checked(phrasing.standard(other), verbs)
+                    if nearest != ["stop"] or len(typed) == 1:
+                        message = f"{error} Try `{' '.join(nearest)}`."
+                        break
+            else:
+                raise
+            raise BadInput(message) from error
+
+    def _checked(self, words: list[str], verbs: Sequence[str]) -> list[str]:
+        verb, *rest = words
+        if verb in self._kinds or verb in parser.SHORTCUTS or verb.startswith("-"):
+            self._parse_fault(words)
+        elif verb not in verbs:
+            raise BadInput(f"Unknown command {verb!r}: `help` lists the commands.")
+        elif verb in ("stop", "heal"):
+            parser.check_no_arguments(verb, rest)
+        elif verb == "load":
+            _rate(rest)
+        elif verb == "random-faults" and rest not in (["on"], ["off"]):
+            raise BadInput("Random faults are either on or off: use `random-faults on` or `random-faults off`.")
+        return words
+
+    def _parse_fault(self, words: Sequence[str]) -> parser.FaultRequest:
         several = self._leadership.several_leaders or bool(self._leadership.groups())
-        return await self._inject(
-            parser.fault(request, self._kinds, self._nodes, self._topology, several_leaders=several)
-        )
+        request = parser.fault(words, self._kinds, self._nodes, self._topology, several_leaders=several)
+        try:
+            check_command(Begin("", request.kind, request.variant, exact=request.exact), self._kinds, self._nodes)
+        except BadInput as error:
+            raise BadInput(f"{str(error).rstrip('.')}.") from error
+        return request
 
     @property
     def verbs(self) -> list[str]:
@@ -150,10 +199,6 @@ class Controller:
         self._count += 1
         fault = f"h{self._count}"
         begin = Begin(fault, request.kind, request.variant, insist=True, once=True, exact=request.exact)
-        try:
-            check_command(begin, self._kinds, self._nodes)
-        except BadInput as error:
-            raise BadInput(f"{str(error).rstrip('.')}.") from error
         self._last = request
         leaders = self._leadership.leaders()
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
@@ -167,7 +212,7 @@ class Controller:
                 self._active[fault].until_ns = event.time + round(request.seconds * NS)
             self._world.spawn(self._end_after(fault, request.seconds), name=f"end-{fault}")
         lasts = "until undone" if request.seconds is None else f"for {request.seconds:g} s"
-        text = f"{describe_event(event)} ({fault}, {lasts})"
+        text = f"{self._describe(event, fault)} ({fault}, {lasts})"
         named = (request.exact or {}).get("nodes")
         if named and "group" not in event.value and all(word.startswith(FOLLOWER) for word in named):
             text += "".join(f"; {node} also claimed to lead" for node in event.value["targets"] if node in leaders)
@@ -194,27 +239,27 @@ class Controller:
             "evidence": event.evidence,
         }
 
-    async def _undo(self, rest: Sequence[str]) -> dict[str, Any]:
-        active = self._select_fault(rest)
-        self._monitor.poll_faster(FAST_POLL_PERIOD_S)
-        event = await self._submit(active.fault, "end", End(active.fault))
-        if event.type is not EventType.OK:
-            raise BadInput(f"{describe_event(event)}.")
-        return self._fault_response(event, f"{describe_event(event)} ({active.fault})")
+    def _describe(self, event: Event, fault: str) -> str:
+        alike = (each for each in self._active.values() if each.fault != fault and each.kind == event.f)
+        return describe_among(event, {each.fault: each.value for each in alike})
 
-    def _select_fault(self, rest: Sequence[str]) -> ActiveFault:
+    async def _undo(self, faults: Sequence[str]) -> dict[str, Any]:
         if not self._active:
             raise BadInput("No fault is active.")
-        if not rest:
-            manual = [active for active in self._active.values() if active.fault.startswith("h")]
-            return max(manual or self._active.values(), key=lambda active: active.since_ns)
-        wanted = f"h{rest[0]}" if rest[0].isdigit() else rest[0]
-        if wanted not in self._active or len(rest) > 1:
-            raise BadInput(f"{' '.join(rest)!r} is not among the active faults: {', '.join(self._active)}.")
-        return self._active[wanted]
+        latest = max(self._active.values(), key=lambda active: (active.fault.startswith("h"), active.since_ns))
+        self._monitor.poll_faster(FAST_POLL_PERIOD_S)
+        lines = []
+        for fault in faults or [latest.fault]:
+            if fault in self._active:  # a later one may have expired meanwhile
+                event = await self._submit(fault, "end", End(fault))
+                if event.type is not EventType.OK:
+                    raise BadInput(f"{describe_event(event)}.")
+                lines.append(f"{self._describe(event, fault)} ({fault})")
+        if not lines:
+            raise BadInput(f"{' '.join(faults)!r} is not among the active faults: {', '.join(self._active)}.")
+        return self._fault_response(event, "\n".join(lines))
 
     async def _heal(self, rest: Sequence[str]) -> dict[str, Any]:
-        parser.check_no_arguments("heal", rest)
         drawn, self.drawn = self.drawn, False
         self._monitor.poll_faster(FAST_POLL_PERIOD_S)
         self._give_up()
@@ -236,9 +281,7 @@ class Controller:
         return await self._inject(self._last._replace(seconds=seconds))
 
     async def _set_load(self, rest: Sequence[str]) -> dict[str, Any]:
-        if len(rest) != 1:
-            raise BadInput("load takes operations per second, 0 to pause, or max.")
-        self._load = None if rest[0] == "max" else _rate(rest[0])
+        self._load = _rate(rest)
         self._put(Load(self._load))
         return {"text": load_text(self._load)}
 
@@ -309,10 +352,31 @@ class Controller:
         return {"text": "\n".join(lines)}
 
     async def _set_random_faults(self, rest: Sequence[str]) -> dict[str, Any]:
-        if list(rest) not in (["on"], ["off"]):
-            raise BadInput("Random faults are either on or off: use `random-faults on` or `random-faults off`.")
+        text = self._start_random_faults() if rest[0] == "on" else "random faults are off; active ones remain"
         self.drawn = rest[0] == "on"
-        return {"text": "random faults are on" if self.drawn else "random faults are off; active ones remain"}
+        return {"text": text}
+
+    def _start_random_faults(self) -> str:
+        plan = self._plan
+        if self._has_schedule:
+            is_scripted = plan is not None and plan.script is not None
+            return (
+                "this run has no random faults; any that its schedule has left are on"
+                if is_scripted
+                else "random faults are on"
+            )
+        if plan is None or not (kinds := default_kinds(plan, self._kinds)):
+            raise BadInput("This run has no random faults: start it with --nemesis.")
+        if self._default_faults is None:
+            schedule = endless_schedule(self._world.random("random-faults"), kinds, plan.experiment.interval_s)
+            self._default_faults = self._world.spawn(
+                play_schedule(self._world, schedule, self._put_random), name="random-faults"
+            )
+        return f"random faults are on: {', '.join(kinds)}"
+
+    def _put_random(self, command: Command) -> None:
+        if self.drawn or isinstance(command, End):
+            self._put(command)
 
     async def _status(self, rest: Sequence[str]) -> dict[str, Any]:
         if len(rest) == 1 and self._leadership.groups():
@@ -370,13 +434,14 @@ class Controller:
         return {"text": f"{STOPPING}\n{warning}", "warning": warning}
 
     async def _stop(self, rest: Sequence[str]) -> dict[str, Any]:
-        parser.check_no_arguments("stop", rest)
         self.finish()
         return self.stop_response()
 
     def over(self) -> None:
         """Fails pending commands and refuses new ones, because the main phase has ended."""
         self._closed = True
+        if self._default_faults is not None:
+            self._default_faults.cancel()
         for future in self._pending.values():
             future.set_exception(BadInput(MAIN_PHASE_ENDED))
         self._pending.clear()
@@ -404,19 +469,7 @@ class Controller:
                 for name, status in seen.items()
             ],
             **self._leadership_status(),
-            "faults": [
-                {
-                    "fault": active.fault,
-                    "kind": active.kind,
-                    "effects": sorted(map(str, active.effects)),
-                    "text": active.text,
-                    "targets": list(active.value.get("targets", ())),
-                    "links": list(active.value.get("cut", active.value.get("links", ()))),
-                    "since_s": _seconds(active.since_ns),
-                    "until_s": None if active.until_ns is None else _seconds(active.until_ns),
-                }
-                for active in self._active.values()
-            ],
+            "faults": self._fault_status(),
             "drawn": self.drawn,
             "load": self._load,
             "ok": self._stats.ok,
@@ -424,6 +477,21 @@ class Controller:
             "waiting": self._stats.waiting,
             "seconds": msgspec.to_builtins(self._stats.seconds(now)),
         }
+
+    def _fault_status(self) -> list[dict[str, Any]]:
+        return [
+            {
+                "fault": active.fault,
+                "kind": active.kind,
+                "effects": sorted(map(str, active.effects)),
+                "text": active.text,
+                "targets": list(active.value.get("targets", ())),
+                "links": list(active.value.get("cut", active.value.get("links", ()))),
+                "since_s": _seconds(active.since_ns),
+                "until_s": None if active.until_ns is None else _seconds(active.until_ns),
+            }
+            for active in self._active.values()
+        ]
 
     def _leadership_status(self) -> dict[str, Any]:
         if self._leadership.leaderless:
@@ -466,7 +534,16 @@ class Controller:
             self._active.pop(fault, None)
         elif action == "begin" and event.type is not EventType.FAIL:
             self._active[fault] = ActiveFault(fault, event.f, text, event.time, event.value, effects_of(event))
-        self._publish("fault", text, fault=fault, action=action, outcome=event.type.value)
+        effects = sorted(map(str, effects_of(event)))
+        self._publish(
+            "fault",
+            self._describe(event, fault),
+            fault=fault,
+            action=action,
+            outcome=event.type.value,
+            kind=event.f,
+            effects=effects,
+        )
         future = self._pending.pop((fault, action), None)
         if future is not None:
             future.set_result(event)
@@ -552,13 +629,15 @@ def status_text(status: Mapping[str, Any]) -> str:
     )
 
 
-def _rate(text: str) -> float:
+def _rate(words: Sequence[str]) -> float | None:
+    if (text := " ".join(words)) == "max":
+        return None
     try:
         rate = float(text)
     except ValueError:
         rate = -1
     if not 0 <= rate <= MAX_LOAD:
-        raise BadInput(f"load takes operations per second, 0 to pause, or max, not {text!r}.")
+        raise BadInput(f"load takes operations per second, 0 to pause, or max{f', not {text!r}' if text else ''}.")
     return rate
 
 

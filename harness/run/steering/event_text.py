@@ -11,7 +11,7 @@ from raftstorm.checkers.cluster.version_changes import VERSIONS
 from raftstorm.checkers.events import FINAL_RESTART, LOAD, NOTE, Event, EventType
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.harness.plugins.system import READY
-from raftstorm.results.model.fault_intervals import load_text
+from raftstorm.results.model.fault_intervals import load_text, place_text, size_text
 from raftstorm.results.storage.sanitize import printable
 
 
@@ -28,9 +28,32 @@ def describe_event(event: Event) -> str:
     return printable(describe(event, value))
 
 
+def describe_among(event: Event, others: Mapping[str, Mapping[str, Any]]) -> str:
+    """Describes a fault's event, given the details of the other active faults with the same effects, by id."""
+    value, text = event.value, describe_event(event)
+    hit = set(value.get("targets", ()))
+    shared = {fault: other for fault, other in others.items() if hit & set(other.get("targets", ()))}
+    if event.type is not EventType.OK or not shared:
+        return text
+    if value["action"] == "end":
+        text = f"{event.f} on {place_text(value)} ended"
+    everyone = [*shared.values(), value] if value["action"] == "begin" else [*shared.values()]
+    if all("offset_s" in each and "period_s" not in each for each in everyone):  # jumps add up
+        totals = {node: sum(each["offset_s"] for each in everyone if node in each["targets"]) for node in sorted(hit)}
+        state = ", ".join(f"{node} is now {_offset(round(total, 6))}" for node, total in totals.items())
+    else:
+        state = "still active: " + ", ".join(
+            f"{fault} {place_text(other)} {size_text(other)}".strip() for fault, other in shared.items()
+        )
+    return printable(f"{text}; {state}")
+
+
+def _offset(seconds: float) -> str:
+    return f"{abs(seconds):g} s {'ahead' if seconds > 0 else 'behind'}" if seconds else "in sync"
+
+
 def _describe_failure(event: Event, value: Mapping[str, Any]) -> str:
-    variant = str(value.get("variant", "")).replace("exact", "")  # "exact" only means that the targets were given
-    name = " ".join(filter(None, [event.f, variant, nodes(value)]))
+    name = f"{event.f} {nodes(value)}".strip()
     kind, _, why = (event.error or "").partition(": ")
     messages: Final = {
         "no-target": f"{name} has no target: {why}",
@@ -89,29 +112,17 @@ def _clock(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> 
     whose = f"the clock{'s' if len(value.get('targets', ())) > 1 else ''} of {nodes(value)}"
     if "step_s" in value:
         return f"{whose} {'runs fast' if value['step_s'] > 0 else 'runs slow'}"
-    offset_s = value["offset_s"]
-    offset = f"{abs(offset_s):g} s {'ahead' if offset_s > 0 else 'behind'}"
-    return f"{whose}: {offset}" + (", strobing" if "period_s" in value else "")
+    return f"{whose}: {_offset(value['offset_s'])}" + (", strobing" if "period_s" in value else "")
 
 
 def _packets(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
     if "links" not in value:
         return _other(kind, value, evidence)
-    common_keys = ("action", "kind", "variant", "targets", "links", "group")
-    how = ", ".join(_impairment(name, amount) for name, amount in value.items() if amount and name not in common_keys)
-    links = value["links"]
-    where = ", ".join(links) if len(links) <= 4 else f"{len(links)} links of {nodes(value)}"
-    return f"{where}: {how}"
-
-
-def _impairment(name: str, amount: object) -> str:
-    is_number = isinstance(amount, int | float) and not isinstance(amount, bool)
-    return f"{name} {amount:g}" if is_number else str(name)
+    return f"{place_text(value)}: {size_text(value)}"
 
 
 def _other(kind: str, value: Mapping[str, Any], evidence: Mapping[str, Any]) -> str:
-    variant = value.get("variant")
-    return f"{kind}{'' if variant in (None, 'exact') else f' {variant}'} on {nodes(value)}"
+    return f"{kind} on {nodes(value)}" + (f": {size}" if (size := size_text(value)) else "")
 
 
 _CRASH: Final = frozenset({Effect.STOPS_PROCESS})

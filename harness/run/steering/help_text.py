@@ -14,8 +14,8 @@ pause n2 follower-1     targets are node names or roles
 isolate leader          cut nodes off from all others; one link: cut n1 n2
 partition n1 / n2 n3    split the nodes into groups
 clock n3 -30s           shift a clock; slow down a link: delay n1 n2 100ms
-undo [ID], heal, again  end one fault, end all, repeat the last
-random-faults on|off    start or stop the faults of --nemesis
+undo [ID], heal, again  end one fault (or: heal n2), end all, repeat the last
+random-faults on|off    start or stop random faults
 load 500|0|max          set the operations per second
 status, note TEXT       show the cluster, add a note to the report
 help faults, help KIND  list the fault kinds, or one kind's variants

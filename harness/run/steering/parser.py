@@ -22,14 +22,11 @@ from raftstorm.harness.plugins.topology import Topology
 NO_COMMAND: Final = "No command was given: `help` lists the commands."
 EARLIER_VERBS: Final = {"drawn": "random-faults"}
 """Commands that still work under their earlier names, but are not offered."""
-HARMLESS_VERBS: Final = frozenset(
-    {"status", "logs", "help", "note", "wait", "heal", "undo", "run", "step", "look", "messages", "digest"}
-)
 FOR: Final = "--for"
 HOLD: Final = "--hold"
 DEFAULT_DURATION_S: Final = 30.0
 MAX_DURATION_S: Final = 86_400.0
-_DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
+DURATION: Final = re.compile(r"[+-]?\d[\d.]*([dhms][\d.dhms]*)?")
 """Matches the words that are meant as durations."""
 _LEADER_ALIAS: Final = re.compile(r"(?<![^=,/>])(primary|master)(?![^,/>@])")
 """Matches "primary" or "master" as a whole name: between separators, or at the start or end of a word."""
@@ -49,7 +46,7 @@ class FaultRequest(NamedTuple):
 def duration(text: str) -> float:
     """Converts "5s", "100ms", "-2m" or "1.5" to seconds. Raises BadInput."""
     with suppress(ValueError):
-        if _DURATION.fullmatch(text):
+        if DURATION.fullmatch(text):
             return to_seconds(text)
     raise BadInput(f"{text!r} is not a duration such as 5s, 100ms or 2m.")
 
@@ -150,28 +147,22 @@ def _exact(kind: FaultKind, words: Sequence[str], view: ClusterView) -> dict[str
             details[name] = _value(name, value)
         elif is_target(word, view) or word in getattr(kind, "sidecars", ()):
             details.setdefault("nodes", []).append(word)
-        elif getattr(kind, "positional", None) == "offset_s" and _DURATION.fullmatch(word):
+        elif getattr(kind, "positional", None) == "offset_s" and DURATION.fullmatch(word):
             details["offset_s"] = duration(word)
         elif any(variant.startswith(f"{word}-") for variant in variants):
             details["shape"] = word
         else:
             raise _unknown_target(word, view, variants)
+    if getattr(kind, "positional", None) == "links" and "nodes" in details and "links" not in details:
+        details["links"] = _links(details.pop("nodes"), view, kind.name)
     return details
 
 
 def unknown_word(word: str, known: Sequence[str]) -> BadInput:
     """Builds the error for an unknown word, suggesting the closest known one."""
-    nearest = get_close_matches(word, known, n=1, cutoff=0.5)
+    nearest = get_close_matches(word, known, n=1, cutoff=0.65)
     hint = f"did you mean {nearest[0]!r}?" if nearest else f"expected one of {_abbreviate(known, 12)}."
     return BadInput(f"Unknown argument {word!r}: {hint}")
-
-
-def unknown_command(verb: str, verbs: Sequence[str]) -> BadInput:
-    """Builds the error for an unknown command. It never suggests one that would harm the cluster or end the run."""
-    nearest = get_close_matches(verb, verbs, n=1)
-    if nearest and nearest[0] in HARMLESS_VERBS:
-        return BadInput(f"Unknown command {verb!r}: did you mean {nearest[0]!r}?")
-    return BadInput(f"Unknown command {verb!r}: `help` lists the commands.")
 
 
 def _value(name: str, text: str) -> Any:
@@ -184,7 +175,7 @@ def _value(name: str, text: str) -> Any:
         return text.split(",")
     if text in ("true", "false"):
         return text == "true"
-    if name.endswith("_s") and _DURATION.fullmatch(text):
+    if name.endswith("_s") and DURATION.fullmatch(text):
         return duration(text)
     for convert in (int, float):
         with suppress(ValueError):
@@ -236,10 +227,12 @@ def _isolate(words: Sequence[str], view: ClusterView) -> tuple[str, dict[str, An
 def _delay(words: Sequence[str], view: ClusterView) -> tuple[str, dict[str, Any]]:
     if len(words) not in (2, 3):
         raise BadInput("`delay` takes one or two nodes and a duration. Example: `delay n1 n2 100ms`")
-    *named, time = words
-    pair = [_node(word, view) for word in named]
-    links = _both_ways("delay", pair) if len(pair) == 2 else _all_links(pair[0], view)
-    return "packets", {"links": links, "delay_s": duration(time)}
+    *named, time = sorted(words, key=lambda word: not is_target(word, view))
+    return "packets", {"links": _links([_node(word, view) for word in named], view, "delay"), "delay_s": duration(time)}
+
+
+def _links(nodes: Sequence[str], view: ClusterView, verb: str) -> list[list[str]]:
+    return _all_links(nodes[0], view) if len(nodes) == 1 else _both_ways(verb, nodes)
 
 
 def _all_links(node: str, view: ClusterView) -> list[list[str]]:

@@ -133,7 +133,7 @@ def test_undo_takes_the_last_one_or_the_one_that_is_named() -> None:
             await steering.execute(words.split())
         assert (await steering.execute(["undo"]))["fault"] == "h3"
         assert (await steering.execute(["undo", "1"]))["fault"] == "h1"
-        with pytest.raises(BadInput, match="active faults: h2"):
+        with pytest.raises(BadInput, match="`undo h2` ends"):
             await steering.execute(["undo", "h1"])
         assert (await steering.execute(["undo"]))["fault"] == "h2"
         with pytest.raises(BadInput, match="No fault is active"):
@@ -190,7 +190,7 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
     ("words", "message"),
     [
         ("", "No command was given"),
-        ("stauts", "did you mean 'status'"),
+        ("stauts", "Try `status`"),
         *((words, "'.*': `help` lists the commands") for words in ("klil leader", "save", "verdict", "top")),
         ("wait", "wait takes a duration"),
         ("wait -1s", "wait takes a duration"),
@@ -206,10 +206,10 @@ def test_a_fault_on_an_unreachable_node_counts_as_active() -> None:
         ("load -1", "not '-1'"),
         ("load nan", "not 'nan'"),
         ("note", "note takes a text"),
-        ("random-faults", "use `random-faults on` or"),
-        ("drawn", "use `random-faults on` or"),
+        ("random-faults maybe", "use `random-faults on` or"),
+        ("drawn maybe", "use `random-faults on` or"),
         ("again", "no earlier fault"),
-        ("heal n1", "heal does not take the argument 'n1'"),
+        ("heal n1", "No fault is active"),
         ("clock n1", "offset_s"),
     ],
 )
@@ -347,3 +347,43 @@ def test_status_omits_the_term_of_a_system_without_terms(term: int, text: str) -
 def test_status_shows_two_leaders_unless_a_term_decides(terms: tuple[int, int], text: str) -> None:
     nodes = [{"name": f"n{number}", "role": "leader", "term": term} for number, term in enumerate(terms, start=1)]
     assert status_text({"seconds": [], "faults": [], "nodes": nodes}).startswith(text)
+
+
+def test_a_response_describes_the_faults_that_remain() -> None:
+    conversation = {
+        "clock n4 -30s --hold": "the clock of n4: 30 s behind (h1, until undone)",
+        "clock n4 10s": "the clock of n4: 10 s ahead; n4 is now 20 s behind (h2, for 30 s)",
+        "undo h2": "clock on n4 ended; n4 is now 30 s behind (h2)",
+        "heal n4": "n4 clock restored (h1)",
+        "isolate n2": "n2 | n1 n3 n4 n5 partitioned (h3, for 30 s)",
+        "partition n2 | n3": "n2 and n3 partitioned; still active: h3 n2 | n1 n3 n4 n5 (h4, for 30 s)",
+        "undo": "partition on n2 n3 ended; still active: h3 n2 | n1 n3 n4 n5 (h4)",
+    }
+
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        for line, response in conversation.items():
+            assert (await steering.execute(line.split()))["text"] == response
+            await cluster.world.sleep(1)
+
+    run_controller(body)
+
+
+@pytest.mark.parametrize(
+    ("typed", "hint"),
+    [
+        ("kil leader", "kill leader"),
+        ("kill laeder", "kill leader"),
+        ("frezee n3 5s", "pause n3 --for 5s"),
+        ("clock n4", "clock n4 1s"),
+        ("please kill n2", "kill n2"),
+        ("load 50 each second", "load 50"),
+    ],
+)
+def test_the_suggested_command_works(typed: str, hint: str) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput, match=f"Try `{hint}`"):
+            await steering.execute(typed.split())
+        assert cluster.healthy
+        await steering.execute(hint.split())
+
+    run_controller(body)

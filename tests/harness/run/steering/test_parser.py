@@ -67,7 +67,7 @@ def test_how_long(text: str, seconds: float | None) -> None:
     [
         ("kill", "kill takes a variant"),
         ("kill ledaer", "Unknown argument 'ledaer': did you mean 'leader'"),
-        ("kill n9", "did you mean 'n"),
+        ("kill n9", "expected one of .* n1, n2"),
         ("kill leader --for", "--for takes a duration"),
         ("kill leader --fro 5s", "did you mean '--for'"),
         ("partition n1 --hodl", "did you mean '--hold'"),
