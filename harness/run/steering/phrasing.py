@@ -14,7 +14,7 @@ from typing import Any, Final
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.nemesis.fault_arguments import is_target, target_names
+from raftstorm.harness.nemesis.fault_arguments import is_target, roles, target_names
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, all_variants
 from raftstorm.harness.run.steering.help_text import SIMULATOR_VERBS
 from raftstorm.harness.run.steering.parser import (
@@ -171,12 +171,16 @@ class Phrasing:
             line = re.sub(
                 r"\b(loss|duplicate|corrupt) (.*?)(\d+(?:\.\d+)?)%", lambda m: f"{m[2]}{m[1]}={float(m[3]) / 100}", line
             )
-        rest = line.split()
+        rest = [each for word in line.split() for each in ([word] if word in variants else self._expanded(word))]
         times = [at for at, word in enumerate(rest) if DURATION.fullmatch(word) and not self._is_place(word)]
         has_size = verb == "delay" or getattr(self.kinds.get(verb), "positional", None) == "offset_s"
         if FOR not in rest and len(times) == 1 + has_size:
             rest.insert(times[-1], FOR)
         return _with_links("partition" if verb == "isolate" and "/" in rest else verb, rest)
+
+    def _expanded(self, word: str) -> Sequence[str]:
+        plurals = {"all": self.view.nodes, "followers": roles(self.view.replicas)[1:]}
+        return [word] if self._is_place(word) else plurals.get(word, [word])
 
     def alternatives(self, typed: Sequence[str], verbs: Collection[str]) -> Iterator[list[str]]:
         """Yields commands that may have been meant, the nearest first. They need not be valid."""
@@ -185,7 +189,7 @@ class Phrasing:
             yield from ([*typed[at:]] for at in range(1, len(typed)) if typed[at] in known)
         for verb in [typed[0]] if typed[0] in known else get_close_matches(typed[0].lower(), known, cutoff=0.7):
             variants = [*all_variants(self.kinds[verb])] if verb in self.kinds else []
-            names = [*target_names(self.view), *variants, FOR, HOLD, "all"]
+            names = [*target_names(self.view), *variants, FOR, HOLD, "all", "followers"]
             rest = [next(iter(get_close_matches(word, names, 1, 0.65)), word) for word in typed[1:]]
             nodes = [*filter(self._is_place, rest)] or [self.view.nodes[0]]
             amounts = [*filter(DURATION.fullmatch, rest)][:1]

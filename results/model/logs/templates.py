@@ -6,6 +6,7 @@ import re
 from collections.abc import Collection, Iterable, Iterator
 from typing import Final
 
+from raftstorm.checkers.servers.stack_traces import FATAL_SEVERITY, severity
 from raftstorm.results.model.logs.lines import find_timestamp
 
 Template = tuple[str, ...]
@@ -25,14 +26,14 @@ _SAME_DIGIT: Final = str.maketrans("123456789", "0" * 9)
 
 
 def template_of(line: str, nodes: Collection[str] = ()) -> Template:
-    """Returns the first runs of constant words. There are none in a line that continues another.
+    """Returns the first runs of constant words. There are none in a line that continues another, unless fatal.
 
     "n2 became leader at term 7, sending heartbeats" gives ("became leader at term", "sending heartbeats")."""
     line = line[:MAX_CHARACTERS]
     stamp = find_timestamp(line)
     prefix_length = stamp.end if stamp is not None and stamp.end <= MAX_PREFIX else 0
     # An indented line continues another, unless it has a timestamp: some servers, such as Consul, indent every line.
-    if line[:1].isspace() and not prefix_length:
+    if line[:1].isspace() and not prefix_length and severity(line) < FATAL_SEVERITY:
         return ()
     structured = _MESSAGE_FIELD.search(line)
     message = _WORD_WITH_DIGIT.sub("#", _MASKED.sub("#", structured[1] if structured else line[prefix_length:])[:300])

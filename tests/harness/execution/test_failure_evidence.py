@@ -31,6 +31,7 @@ open("state", "w").write("torn")
 open("login", "w").write(os.environ["LOGIN"])
 os.mkdir("empty")
 os.symlink("/etc/hostname", "link")
+os.mknod("socket", 0o140600)
 """ + dictionary.SERVER.replace('"127.0.0.1"', 'os.environ["LISTEN"]')
 CLIENT = """
 from raftstorm.client import check, parameter

@@ -8,6 +8,7 @@ import msgspec
 import pytest
 
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.checkers.servers.stack_traces import last_crash
 from raftstorm.results.analysis.cause.analysis import causes
 from raftstorm.results.analysis.cause.log_messages import lines_naming, log_message, logs_of
 from raftstorm.results.analysis.cause.verdict_json import with_causes
@@ -148,3 +149,18 @@ def test_the_value_is_told_from_an_index_wherever_a_line_has_it(form: str) -> No
     log = "\n".join(form.format(value=n, index=n + 2) for n in range(1, 6))
     found = lines_naming([evidence.operations[3]], "n1", replace(evidence, logs={"n1": log}))
     assert [line.number for line in found] == [4]
+
+
+@pytest.mark.parametrize("prefix", ["2023-11-14 22:13:21,500 [error] ", "2023-11-14 22:13:21,500 [notice] ", " "])
+def test_the_most_severe_line_of_a_failed_node_is_quoted(prefix: str) -> None:
+    lines = [
+        "2023-11-14 22:13:21,400 [warning] the disk is slow",
+        f"{prefix}** FATAL ** Failed to merge schema",
+        *(f"2023-11-14 22:13:21,900 INFO {text}" for text in ("Starting", "Licensed", "Welcome", "See the error log")),
+    ]
+    assert last_crash(lines, gave_up=True).error == "Failed to merge schema"
+    evidence = story([done(900, 1000, "read", 5, index=3), done(29_000, 30_000, "read", 5, index=3, node="n2")])
+    evidence = replace(evidence, run={**evidence.run, "wall_base_ns": BASE_NS}, logs={"n1": "\n".join(lines)})
+    details = {"node": "n1", "time": 2 * 10**9, "until": 30 * 10**9}
+    [cause] = causes([StoredAnomaly("stuck-node", details=details)], evidence)
+    assert [line.text.removeprefix("FATAL ** ") for line in cause.log_lines] == ["Failed to merge schema"]
