@@ -82,7 +82,7 @@ ALIASES: Final[Mapping[str, str]] = {
 """Adya's and Elle's names. With unique values, view and conflict serializability are treated as the same."""
 
 FORBIDS: Final[Mapping[str, tuple[str, ...]]] = {
-    "read-uncommitted": ("G0", "duplicate-elements", "garbage-read"),
+    "read-uncommitted": ("G0", "duplicate-elements", "garbage-read", "ignored-condition"),
     "read-committed": ("G1",),
     "cursor-stability": ("lost-update",),
     "consistent-view": ("G-single",),
@@ -146,6 +146,7 @@ _OTHER_IMPLICATIONS: Final[dict[str, tuple[str, ...]]] = {
     "duplicate-elements": (),
     "cyclic-versions": ("G1c",),  # they imply a cycle of wr edges
     "garbage-read": (),
+    "ignored-condition": (),
     "non-monotonic-view": ("G-single",),
     "fractured-read": ("G-single",),
     "causality-violation": ("G-single",),

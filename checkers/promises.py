@@ -1,4 +1,4 @@
-"""The catalogue of promises: what a system can be held to, and to which promise each anomaly belongs.
+"""The catalogue of promises: what a system can be held to, and what a run records about each.
 
 Besides these, each workload promises its consistency under its own name, and so does each check that a user adds. A
 test withdraws a promise with an entry `NAME`, or `NAME@NODE`. docs/reference/running.md has the same table.
@@ -9,11 +9,11 @@ from __future__ import annotations
 import json
 from collections.abc import Collection, Iterable, Mapping
 from enum import StrEnum
-from typing import Any, Final, NamedTuple
+from typing import Final, NamedTuple
 
 import msgspec
 
-from raftstorm.checkers.verdict import Verdict
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 DURABILITY: Final = "durability"
 CONVERGENCE: Final = "convergence"
@@ -28,8 +28,8 @@ RAFT_INVARIANTS: Final = "raft-invariants"
 
 AWAY: Final = "away"
 """The detail of an outage that names the one node that a fault had taken away."""
-ONLY_AFTER_RESTART: Final = "only_after_restart"
-"""The detail of an anomaly in data that was still right before the final restart."""
+IGNORED: Final = "not_promised"
+"""The detail of a result that lists the withdrawn promises whose anomalies were left out."""
 RECOVERY_LIMIT: Final = "startup_timeout_s"
 
 
@@ -47,7 +47,7 @@ CATALOGUE: Final = {
     DURABILITY: Promise("Acknowledged data survives a crash of all nodes.", "if the system is durable"),
     CONVERGENCE: Promise(
         "After all faults and writes, the nodes agree.",
-        "without linearizable reads, or if nodes report their state",
+        "if reads may be stale, or nodes report their state",
         "convergence_timeout_s",
         is_per_node=True,
     ),
@@ -74,36 +74,18 @@ CATALOGUE: Final = {
     RAFT_INVARIANTS: Promise("The nodes keep Raft's invariants.", "for the bundled node and in the simulator"),
 }
 
-_RAFT_CHECKERS: Final = ("election-safety", "leader-safety", "state-machine-safety", "disk-faults", "simulation")
-_BY_CHECKER: Final[Mapping[str, tuple[str, ...]]] = {
-    **dict.fromkeys(("faults", "unhandled-exceptions", "run", "evidence", "coverage"), ()),  # they check the test
-    **dict.fromkeys(("replica-agreement", "member-states"), (CONVERGENCE,)),
-    **dict.fromkeys(("server-exits", "node-logs"), (NO_CRASHES,)),
-    **dict.fromkeys(_RAFT_CHECKERS, (RAFT_INVARIANTS,)),
-    "recovery": (RECOVERY, NODE_RECOVERY, FAILOVER),
-    "progress": (ACCEPTED_WORK, REPLICATION),
-}
-_BY_KIND: Final = {
-    **dict.fromkeys(("not-converged", "no-agreement", "wrong-final-value", "several-leaders"), CONVERGENCE),
-    "stuck-node": NODE_RECOVERY,
-    "slow-recovery": RECOVERY,
-}
+
+def own_promise(name: str) -> str:
+    """Returns the promise of a workload or of a user's check, which must not be mistaken for one of the catalogue."""
+    return f"{name}-check" if name in CATALOGUE else name
 
 
-def promises_of(checker: str) -> tuple[str, ...]:
-    """Returns the promises that a checker judges. That of a workload is named as in "register: linearizable"."""
-    return _BY_CHECKER.get(checker, (checker.partition(": ")[0],))
+def judged_by(result: Result) -> tuple[str, ...]:
+    return (own_promise(result.checker),) if result.promises is None else result.promises
 
 
-def violated_promise(checker: str, kind: str, details: Mapping[str, Any]) -> str:
-    judged = promises_of(checker) or (checker,)
-    if details.get(ONLY_AFTER_RESTART):
-        return DURABILITY
-    if FAILOVER in judged and AWAY in details:
-        return FAILOVER
-    if REPLICATION in judged and "node" in details:
-        return REPLICATION
-    return _BY_KIND.get(kind, judged[0])
+def promise_of(anomaly: Anomaly, result: Result) -> str:
+    return anomaly.promise or next(iter(judged_by(result)), result.checker)
 
 
 def is_promised(withdrawn: Collection[str], name: str, node: str | None = None) -> bool:
@@ -122,6 +104,20 @@ class Outcome(StrEnum):
     NOT_PROMISED = "not promised"
 
 
+class Witness(msgspec.Struct, omit_defaults=True):
+    """The evidence that a promise held. The other fields have the facts that `text` states."""
+
+    text: str
+    operations: list[int] = []
+    """The event indexes of their invocations."""
+    key: str | None = None
+    nodes: list[str] = []
+    fault: str | None = None
+    seconds: float | None = None
+    count: int | None = None
+    caveat: str = ""
+
+
 class PromiseRecord(msgspec.Struct):
     """What one run has shown about one promise, as stored under `promises` in verdict.json."""
 
@@ -138,6 +134,8 @@ class PromiseRecord(msgspec.Struct):
     """True if evidence is missing that the run was meant to gather."""
     advice: str = ""
     """For a failure of liveness, the lines that change the limit and withdraw the promise."""
+    witness: Witness | None = None
+    """Set if it held. Release 0.11 recorded none."""
 
     @property
     def limit(self) -> str:

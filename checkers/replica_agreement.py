@@ -24,6 +24,7 @@ from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.invariants.findings import Description, Findings, listing
 from raftstorm.checkers.operations.canonical_json import canonical, comparable
 from raftstorm.checkers.operations.per_key import by_key
+from raftstorm.checkers.promises import CONVERGENCE
 from raftstorm.checkers.verdict import Result
 
 GUARANTEE: Final = "Once faults and writes have ended, all nodes return the same value for each key."
@@ -63,6 +64,7 @@ def convergence_time_s(history: History) -> float | None:
 @dataclass(frozen=True)
 class ReplicaAgreement:
     name: str = "replica-agreement"
+    judges = (CONVERGENCE,)
     limit_s: float | None = None
     """The time that the system has to converge. Results that alternate only before it make the verdict unknown."""
 
@@ -108,6 +110,8 @@ class ReplicaReads(msgspec.Struct):
     """The last error of each node that did not answer every read."""
     waited_s: float
     limit_s: float
+    agreed: dict[str, ReplicaValues] = {}
+    """One key on which several nodes agreed."""
 
     def check(self, history: History) -> Result:
         findings, operations = Findings(), by_key(history.operations) if self.examples else {}
@@ -121,7 +125,9 @@ class ReplicaReads(msgspec.Struct):
             findings.counts["diverged"] = self.differing
         unknown = "; ".join(f"the data of {node} could not be read: {error}" for node, error in self.errors.items())
         name = ReplicaAgreement.name
-        return findings.result(name, GUARANTEE, operations=self.keys, unknown=unknown, limit_s=self.limit_s)
+        result = findings.result(name, GUARANTEE, operations=self.keys, unknown=unknown, limit_s=self.limit_s)
+        result.details["agreed"] = {key: sorted(values.by_node) for key, values in self.agreed.items()}
+        return msgspec.structs.replace(result, promises=ReplicaAgreement.judges)
 
 
 def _alternations(history: History, settled: Sequence[Operation]) -> Iterator[tuple[Operation, Operation, float]]:

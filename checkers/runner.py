@@ -20,7 +20,7 @@ def run_checker(
 ) -> Result:
     """Runs one checker. If it raises anything other than `reraise`, the verdict is unknown, with the reason.
 
-    `clock` returns seconds and is used for `Result.seconds`.
+    `clock` returns seconds and is used for `Result.seconds`. A checker's attribute `judges` gives `Result.promises`.
     """
     began = clock()
     try:
@@ -37,6 +37,7 @@ def run_checker(
         result = _unknown(checker, f"the checker itself failed: {describe_exception(error, [package])}")
         result.details["traceback"] = traceback.format_exc()
     result.seconds = round(clock() - began, 4)
+    result.promises = getattr(checker, "judges", result.promises)
     return result
 
 

@@ -32,6 +32,8 @@ class Anomaly(msgspec.Struct, kw_only=True):
     """The event indexes of the invocations that take part."""
     key: str | None = None
     details: dict[str, Any] = {}
+    promise: str = ""
+    """The promise that it violates, if that is not the first of its result's `promises`."""
 
 
 class Result(msgspec.Struct, kw_only=True):
@@ -49,6 +51,8 @@ class Result(msgspec.Struct, kw_only=True):
     details: dict[str, Any] = {}
     """Numbers for tables and plots, JSON values only. The sentences in "warnings" are shown with the verdict."""
     seconds: float = 0.0
+    promises: tuple[str, ...] | None = None
+    """The promises that it judges: none if it checks the test itself. By default, a check is its own promise."""
 
 
 class Gap(msgspec.Struct, frozen=True):

@@ -41,6 +41,7 @@ BACK_OFF_S: Final = 0.1
 Call = Callable[[Any, Invocation, int], Awaitable[Response]]
 """Performs an invocation on a session. The integer is the minimum log index for sequential reads."""
 
+LOCK_OPERATIONS: Final = ("acquire", "release", "renew", "use")
 RECENT_NS: Final = 500_000_000
 """A node that served a request this recently keeps its clients despite an error, such as a transaction conflict."""
 HOME_EVERY: Final = 5
@@ -167,8 +168,8 @@ class SessionClient:
         """Returns the session for a request, and opens it if necessary.
 
         Each session numbers its updates from the start. If a second one sent updates under the same name, whether to
-        another node or after a reconnection, a server would mistake them for retries. Only sessions that follow the
-        leader keep the name, which may identify the holder of a lock across a failover."""
+        another node or after a reconnection, a server would mistake them for retries. Only the requests about a lock
+        keep the name as they follow the leader, because it may identify the holder."""
         if node.name not in self._sessions:
             self._connect(
                 node, needs_own_name=invocation.node not in (None, self._nodes[0].name) and not kind.read_only
@@ -176,7 +177,12 @@ class SessionClient:
         session, name = self._sessions[node.name], self._session_names[node.name]
         # A request without a read mode, such as a transaction, may be numbered even if it only reads.
         is_query = kind.read_only and kind.read_mode is not None
-        if is_query or self._search.follows_leader(kind) or self._updaters.setdefault(name, session) is session:
+        is_shared = invocation.f in LOCK_OPERATIONS or getattr(self._system, "simulated", False)
+        if (
+            is_query
+            or (is_shared and self._search.follows_leader(kind))
+            or self._updaters.setdefault(name, session) is session
+        ):
             return session
         self._sessions.pop(node.name).close()
         self._connect(node, needs_own_name=True)

@@ -15,6 +15,8 @@ from operator import itemgetter
 from typing import Any, Final, NamedTuple
 
 LEADER: Final = "leader"
+COLD_STANDBY: Final = "cold standby"
+"""The role of a running server for which the client's `connect` raises `NotLeader`. It need not listen."""
 UNAVAILABLE: Final = "unavailable"
 """The role that a poll records if the client's status request failed."""
 

@@ -24,7 +24,7 @@ from math import inf
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.fault_intervals import HEAL, FaultInterval, Moment, fault_intervals
-from raftstorm.checkers.cluster.node_timelines import LEADER, UNAVAILABLE
+from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY, LEADER, UNAVAILABLE
 from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event, EventType
 from raftstorm.checkers.fault_effects import Effect, effects_of
 from raftstorm.checkers.operations.canonical_json import canonical
@@ -275,10 +275,14 @@ class ReplicaLag:
         self._withdrawn = withdrawn
         self.stalls: dict[str, Pause] = {}
         """The pauses that have reached the limit, by replica."""
+        self.advanced_to: dict[str, int] = {}
+        """The index of each node after its latest advance."""
+        self.followers: set[str] = set()
+        """The nodes that have been compared with a leader."""
         self._limit_s = limit_s
         self._quiet = QuietPeriods()
         self._replicas: dict[str, _Replica] = {}
-        self._has_fixed_members, self._has_compared = True, False
+        self._has_fixed_members = True
         self._followers_report = False
         """Whether any follower has reported an index. In some systems only the leader does."""
 
@@ -290,7 +294,9 @@ class ReplicaLag:
             self._has_fixed_members = False
 
     def observe_poll(self, node: str, time_ns: int, role: str | None, applied: int) -> None:
-        role = role or UNAVAILABLE
+        role = UNAVAILABLE if role is None or role == COLD_STANDBY else role
+        if role == UNAVAILABLE and node not in self._replicas:
+            return
         replica = self._replicas.setdefault(node, _Replica(applied, NO_ADVANCE, time_ns, role))
         since_last_poll = Moment(replica.polled_ns, time_ns)
         replica.role, replica.polled_ns = role, time_ns
@@ -302,10 +308,12 @@ class ReplicaLag:
         if is_follower and self._followers_report and len(leader_indexes) == 1:
             lag = max(0, leader_indexes[0] - applied)
             replica.least_lag = min(replica.least_lag, lag)
-            self._has_compared = True
+            self.followers.add(node)
         if role == LEADER:
             replica.least_lag = 0
         if role != UNAVAILABLE and applied != replica.applied:  # it has advanced
+            if applied > replica.applied:
+                self.advanced_to[node] = applied
             replica.applied = applied
             replica.advanced = since_last_poll
             replica.behind_since_ns = None
@@ -338,7 +346,7 @@ class ReplicaLag:
             return "the membership changed"
         if behind := [node for node, pause in self.pauses().items() if pause.length_s >= 1] or [*self.stalls]:
             return f"{', '.join(behind)} stayed behind, but that was no proof"
-        return "" if self._has_compared else "status() has no applied indexes to compare"
+        return "" if self.followers else "the nodes report no applied indexes"
 
     def _applied_by_leaders(self) -> list[int]:
         return [replica.applied for replica in self._replicas.values() if replica.role == LEADER]

@@ -165,14 +165,20 @@ class Silences:
         """When the latest request of each kind that took effect was sent."""
         self._polled_roles: dict[str, str | None] = {}
         self._standbys = Standbys(self._polled_roles)
+        self._invocations: dict[int | str, Event] = {}
         self.tolerance = Tolerance(
-            nodes, self._roles, self._polled_roles, terms.failover_s, terms.limit_s, terms.withdrawn
+            nodes,
+            self._roles,
+            self._polled_roles,
+            self._invocations.values(),
+            terms.failover_s,
+            terms.limit_s,
+            terms.withdrawn,
         )
         self._harmful = {Effect.DAMAGES_FILES} if terms.durable else {Effect.DAMAGES_FILES, *CRASHES}
         self._nemesis: dict[str | None, list[Event]] = {}
         """By fault id. A fault that cannot have destroyed data is dropped when it has been healed."""
         self._first_fault_ns = inf
-        self._invocations: dict[int | str, Event] = {}
         self._workload_of_key: dict[str | None, str] = {}
         self.kinds: set[Kind] = set()
         self._keys_of_load: set[str] = set()
@@ -264,7 +270,10 @@ class Silences:
 
     @property
     def is_any_overdue(self) -> bool:
-        return any(silence.length_s >= self._terms.limit_s for silence in self.current(()).values())
+        return bool(self.overdue())
+
+    def overdue(self) -> list[Service]:
+        return [each for each, silence in self.current(()).items() if silence.length_s >= self._terms.limit_s]
 
     def excuse(self, service: Service, time_ns: float = inf) -> str | None:
         """Returns why a service need not work at this time: a fault has destroyed data that it may depend on."""
@@ -361,7 +370,8 @@ class Silences:
             self._first_fault_ns = min(self._first_fault_ns, event.time)
         if self.quiet.is_disturbance(event):
             self.restart(event.time)
-            self.tolerance.observe_fault(event, self.quiet.since_ns)
+            awaits_help = self._terms.assisted and self._failed_polls  # such a node is away too
+            self.tolerance.observe_fault(event, None if awaits_help else self.quiet.since_ns)
             self.quiet.observe(event)
 
     def _observe_completion(self, invoke: Event, event: Event) -> None:

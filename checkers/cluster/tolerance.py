@@ -3,19 +3,23 @@
 A follower that never catches up may answer every request and poll as a healthy one does. It shows only at the next
 failover, which never happens. A `Loss` is a fault that stops, pauses or isolates one node, while no other fault
 is active. A run uses this to decide how long to hold a fault, and the checker uses it on the stored history.
+
+An outage lasts from one acknowledged write to the next. A request that has been waiting since its beginning proves
+nothing about a new one, so only the time until the last failed or waiting write was *sent* counts as proven.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import permutations
 from math import inf
 from typing import Final
 
 from raftstorm.checkers.cluster.fault_intervals import FaultInterval
 from raftstorm.checkers.cluster.node_timelines import LEADER
 from raftstorm.checkers.cluster.progress import NS
-from raftstorm.checkers.cluster.responses import TIMEOUTS, ResponseClass, WriteEvidence, classify, error_code
+from raftstorm.checkers.cluster.responses import TIMEOUTS, ResponseClass, WriteEvidence, classify, error_code, is_answer
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_effects import Effect, effects_of
 from raftstorm.checkers.promises import FAILOVER, is_promised
@@ -32,12 +36,13 @@ MIN_TIMEOUT_NS: Final = 2 * NS
 class Loss:
     fault: FaultInterval
     node: str
-    was_leader: bool
     quiet_s: float
     """For how long no fault had been active before. It is infinite for the first fault."""
     since_ns: int
     until_ns: int
     """Writes are known to have failed between these two times."""
+    end_ns: float = inf
+    """When a write was acknowledged again, or the next event of a fault came."""
     has_resumed: bool = False
     slowest_ns: int = 0
     error: str = ""
@@ -50,32 +55,32 @@ class Loss:
 
     def describe(self) -> str:
         return (
-            f"no write succeeded for {self.stopped_s:.0f} s while only {self.node} was away, from the "
-            f"{self.fault.kind} fault {self.fault.onset()} (last error: {self.error})"
+            f"no write succeeded for {(self.end_ns - self.since_ns) / NS:.0f} s while only {self.node} was away, "
+            f"from the {self.fault.kind} fault {self.fault.onset()} (last error: {self.error})"
         )
 
 
 class Tolerance:
     """`roles` has the role of every node, and `polled_roles` what each has last reported.
 
-    `limit_s` is None if failover is not declared. The other nodes get `catch_up_s` after an earlier fault."""
+    `limit_s` is None if failover is not declared. The other nodes get `catch_up_s` after an earlier fault.
+    `pending` is a view of the invocations in flight."""
 
     def __init__(
         self,
         nodes: Sequence[str],
         roles: Mapping[str, str],
         polled_roles: Mapping[str, str | None],
+        pending: Collection[Event],
         limit_s: float | None,
         catch_up_s: float,
         withdrawn: Collection[str],
     ) -> None:
-        self._nodes, self._roles, self._polled_roles = nodes, roles, polled_roles
+        self._nodes, self._roles, self._polled_roles, self._pending = nodes, roles, polled_roles, pending
         self.limit_s, self.catch_up_s, self._withdrawn = limit_s or inf, catch_up_s, withdrawn
         self.current: Loss | None = None
-        self.outages: list[Loss] = []
-        """The notable times without a write, other than those that ended within a declared limit."""
-        self._tolerated: set[bool] = set()
-        """The values of `was_leader` of the losses during which writes resumed."""
+        self._ended: list[tuple[Loss, float]] = []
+        """The long times without a write, each with the length that makes it an outage. Later responses prove it."""
         self._requests: dict[str | None, tuple[Event, float, list[str]]] = {}
         self._evidence = WriteEvidence()
         self._last_writer: str | None = None
@@ -86,22 +91,32 @@ class Tolerance:
         return [loss for loss in self.outages if loss.stopped_s >= self.limit_s and loss.quiet_s >= self.catch_up_s]
 
     @property
-    def why_unchecked(self) -> str:
-        if self.outages:
-            return f"writes stopped without {self.outages[0].node}, but that was no proof"
-        if self._has_changed_members and not self._tolerated:
-            return "the membership changed"
-        return "" if self._tolerated else "no fault took just one node away for long enough, without other faults"
+    def outages(self) -> list[Loss]:
+        """The notable times without a write, other than those that ended within a declared limit."""
+        return [loss for loss, notable_s in self._ended if loss.stopped_s >= notable_s]
 
-    @property
-    def has_spared_leader(self) -> bool:
-        return self._reports_leader and True not in self._tolerated
+    def is_promised_for(self, node: str) -> bool:
+        return bool(self._peers(node)) and is_promised(self._withdrawn, FAILOVER, node)
+
+    def nodes_away(self, fault: FaultInterval) -> list[str]:
+        """Returns the nodes that a fault stops, pauses, or cuts off from all their peers."""
+        if fault.effects & STOPPING:
+            return fault.names("targets")
+        cut = set(fault.names("cut"))
+        links = {
+            node: {f"{a}->{b}" for peer in self._peers(node) for a, b in permutations((node, peer))}
+            for node in self._roles
+        }
+        return [node for node in links if links[node] and links[node] <= cut]
+
+    def _end_outage(self, time_ns: int, notable_s: float) -> None:
+        if (loss := self.current) is not None and time_ns - loss.since_ns >= notable_s * NS:
+            self._ended.append((replace(loss, end_ns=time_ns, failed_ns=dict(loss.failed_ns)), notable_s))
 
     def observe_fault(self, event: Event, quiet_since_ns: int | None) -> None:
         """Takes each event that starts or ends a fault. `quiet_since_ns` is as it was before the event."""
         self._has_changed_members |= Effect.CHANGES_MEMBERSHIP in effects_of(event)
-        if self.current is not None and self.current.stopped_s >= min(NOTABLE_S, self.limit_s):
-            self.outages.append(self.current)
+        self._end_outage(event.time, min(NOTABLE_S, self.limit_s))
         had_fault, self._had_fault = self._had_fault, True
         request, self._requests, self.current = self._requests.get(event.fault), {}, None
         if event.fault is None or self._has_changed_members:
@@ -117,47 +132,44 @@ class Tolerance:
             self._begin(FaultInterval(event.fault, event.f, begin, event), event.time, quiet_s, leaders)
 
     def _begin(self, fault: FaultInterval, time_ns: int, quiet_s: float, leaders: Sequence[str]) -> None:
-        if len(leaders) > 1 or (node := self._lost_node(fault, leaders)) is None:
-            return
-        is_aimed_at_leader = str(fault.details.get("variant")).partition("@")[0] in LEADER_VARIANTS
-        if self._peers(node) and is_promised(self._withdrawn, FAILOVER, node):
-            self.current = Loss(fault, node, node in leaders or is_aimed_at_leader, quiet_s, time_ns, time_ns)
+        lost = sole_victims(fault).intersection(self.nodes_away(fault))  # a cut between two nodes isolates both
+        node = next((each for each in (*leaders, *fault.names("targets")) if each in lost), None)
+        if len(leaders) < 2 and node is not None and self.is_promised_for(node):
+            self.current = Loss(fault, node, quiet_s, time_ns, time_ns)
 
     def observe_write(self, invoke: Event, response: Event) -> None:
         loss, server = self.current, response.served_by or response.node
         self._has_redirections |= classify(response) is ResponseClass.REDIRECTED
         if is_served := self._evidence.shows_service(invoke, response):
             self._last_writer = server
-        if loss is None or invoke.time < loss.since_ns:
-            return
-        if is_served:
-            if loss.stopped_s >= (NOTABLE_S if self.limit_s == inf else self.limit_s):
-                self.outages.append(replace(loss))
+        if loss is not None and is_served:
+            self._end_outage(response.time, NOTABLE_S if self.limit_s == inf else self.limit_s)
             loss.since_ns = loss.until_ns = response.time
-            if server != loss.node:  # an isolated leader may still acknowledge writes
-                loss.has_resumed = True
-                self._tolerated.add(loss.was_leader)
-        elif classify(response) in (ResponseClass.FAILED, ResponseClass.REDIRECTED):
-            self._extend(loss, invoke, response)
+            # An isolated leader may still acknowledge writes.
+            loss.has_resumed |= server != loss.node and invoke.time >= loss.fault.onset().latest
+        for each in (loss, self._ended[-1][0] if self._ended else None):
+            if each is not None and each.since_ns <= invoke.time < each.end_ns:
+                self._extend(each, invoke, response)
 
     def _extend(self, loss: Loss, invoke: Event, response: Event) -> None:
         """Unless the polls show that nobody leads, writes have stopped only if every other node has failed one."""
-        is_leaderless = self._reports_leader and self._leaders() in ([], [loss.node])
-        is_short_timeout = error_code(response.error) in TIMEOUTS and response.time - invoke.time < MIN_TIMEOUT_NS
-        if is_short_timeout and not is_leaderless:
+        is_leaderless = loss is self.current and self._reports_leader and self._leaders() in ([], [loss.node])
+        has_failed = response.time < loss.end_ns and not is_answer(response)
+        has_waited = min(response.time, loss.end_ns) - invoke.time >= MIN_TIMEOUT_NS
+        if not has_waited and not (has_failed and (is_leaderless or error_code(response.error) not in TIMEOUTS)):
             return
-        loss.failed_ns[response.node] = invoke.time
+        loss.failed_ns[response.node] = max(invoke.time, loss.failed_ns.get(response.node, 0))
         others = (loss.failed_ns.get(node, 0) for node in self._nodes if node != loss.node)
         until_ns = invoke.time if is_leaderless else min(others, default=0)
-        loss.slowest_ns = max(loss.slowest_ns, response.time - invoke.time)
+        loss.slowest_ns = max(loss.slowest_ns, *(response.time - each.time for each in (invoke, *self._pending)))
         if (
             until_ns - loss.until_ns > NOTABLE_S * NS + 3 * loss.slowest_ns
         ):  # nobody tried, so writes may have worked meanwhile
             loss.since_ns = until_ns
         loss.until_ns = max(loss.until_ns, until_ns)
-        says_more = classify(response) is ResponseClass.FAILED or is_leaderless  # than a follower's redirection
+        says_more = classify(response) is not ResponseClass.REDIRECTED or is_leaderless  # than a follower's redirection
         if (response.node != loss.node and says_more) or not loss.error:
-            loss.error = response.error or "no response"
+            loss.error = (has_failed and response.error) or "no response"
 
     def _leaders(self) -> list[str]:
         leaders = [node for node, role in self._polled_roles.items() if role == LEADER]
@@ -169,12 +181,9 @@ class Tolerance:
     def _peers(self, node: str) -> list[str]:
         return [each for each, role in self._roles.items() if role == self._roles.get(node) and each != node]
 
-    def _lost_node(self, fault: FaultInterval, leaders: Sequence[str]) -> str | None:
-        targets, cut = fault.names("targets"), {tuple(link.split("->")) for link in fault.names("cut")}
-        if fault.effects & STOPPING:
-            return targets[0] if len(targets) == 1 else None
-        for node in (*leaders, *targets):
-            is_isolated = all({(node, peer), (peer, node)} <= cut for peer in self._peers(node))
-            if cut and is_isolated and all(node in link for link in cut):
-                return node
-        return None
+
+def sole_victims(fault: FaultInterval) -> set[str]:
+    """Returns each node of which one can say that the fault disturbs only it. A single link has two."""
+    if links := [set(link.split("->")) for link in (*fault.names("cut"), *fault.names("links"))]:
+        return set.intersection(*links)
+    return set(targets) if len(targets := fault.names("targets")) == 1 else set()

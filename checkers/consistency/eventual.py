@@ -24,6 +24,7 @@ from raftstorm.checkers.consistency.reads_from import is_write
 from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.operation_text import when, with_key
 from raftstorm.checkers.history import READS, History, Operation
+from raftstorm.checkers.promises import CONVERGENCE
 from raftstorm.checkers.replica_agreement import settled_reads
 from raftstorm.checkers.sequential.steps import Step
 from raftstorm.checkers.verdict import Anomaly
@@ -73,7 +74,10 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
         by_key.setdefault(key, []).append(step)
     settled = {op.invoked for op in settled_reads(step.operation for step in steps)}
     marked: dict[str | None, list[Step]] = {}
+    every_round: dict[str | None, list[Step]] = {}
     for step in steps:
+        if step.operation.invoke.final:
+            every_round.setdefault(step.key, []).append(step)
         if step.operation.invoked in settled:
             marked.setdefault(step.key, []).append(step)
     by_key |= marked
@@ -82,6 +86,11 @@ def check_convergence(steps: Sequence[Step], quiet: QuietPeriod, initial: bytes)
         if step.writes is not None and step.key in writes:
             writes[step.key].append(step)
     anomalies = [found for key, reads in by_key.items() for found in disagreement(reads, writes[key], initial)]
+    for anomaly in anomalies:  # a wrong value on which all nodes agree violates the workload's own promise
+        own, rounds = writes[anomaly.key], every_round.get(anomaly.key, ())
+        was_right = any(not any(disagreement([read], own, initial)) for read in rounds)
+        if was_right or len({read.reads for read in by_key[anomaly.key]}) > 1:
+            anomaly.promise = CONVERGENCE
     return Convergence(sum(map(len, by_key.values())), anomalies)
 
 

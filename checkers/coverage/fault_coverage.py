@@ -40,6 +40,7 @@ TRIGGERED_BY: Final = "triggered_by"
 @dataclass(frozen=True)
 class FaultCoverage:
     name: str = "faults"
+    judges = ()
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         nemesis = recording.history.nemesis

@@ -1,6 +1,6 @@
 """Records each promise of a run as violated, not promised, not checked or held, and asks for those in that order.
 
-A promise is held only with positive evidence. Lacking an occasion, such as a crash of all nodes, leaves it unchecked
+A promise is held only with a witness (witnesses.py). Lacking one, as without a crash of all nodes, leaves it unchecked
 without doubt about the run. An unknown result also makes it `inconclusive`, and with it the verdict.
 """
 
@@ -14,16 +14,21 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.checkers import promises
-from raftstorm.checkers.checker import Recording
 from raftstorm.checkers.cluster.silences import RecoveryTerms
-from raftstorm.checkers.coverage.run_outline import RunOutline
-from raftstorm.checkers.events import FINAL_RESTART, EventType
-from raftstorm.checkers.invariants.final_recovery import track_silences
-from raftstorm.checkers.promises import CATALOGUE, Outcome, PromiseRecord, is_promised, promises_of, violated_promise
-from raftstorm.checkers.verdict import Anomaly, Gap, Result, Verdict
+from raftstorm.checkers.coverage.witnesses import FINDERS, CheckedRun, consistency
+from raftstorm.checkers.promises import (
+    CATALOGUE,
+    IGNORED,
+    Outcome,
+    PromiseRecord,
+    Witness,
+    is_promised,
+    judged_by,
+    own_promise,
+    promise_of,
+)
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
-IGNORED: Final = "not_promised"
-"""The detail of a result that lists the withdrawn promises whose anomalies were left out."""
 _OF_REAL_NODES: Final = (promises.RECOVERY, promises.NODE_RECOVERY, promises.FAILOVER, promises.REPLICATION)
 _INCOMPLETE: Final = ("run", "evidence")
 """If one of these checkers is unknown, any other may have missed a part of the run."""
@@ -33,15 +38,15 @@ def without_withdrawn(result: Result, withdrawn: Collection[str]) -> Result:
     """Leaves out what a checker says about promises that were not made. Its first such anomaly becomes a warning."""
     kept, ignored = [], dict[str, str]()
     for anomaly in result.anomalies:
-        name = violated_promise(result.checker, anomaly.kind, anomaly.details)
+        name = promise_of(anomaly, result)
         if is_promised(withdrawn, name, _node_of(anomaly)):
             kept.append(anomaly)
         else:
             ignored.setdefault(name, f"Ignored, because {name} is not promised: {anomaly.text.rstrip('.')}.")
     details = {IGNORED: list(ignored), "warnings": list(ignored.values())}
-    judged = promises_of(result.checker)
+    judged = judged_by(result)
     if judged and not kept and all(name in withdrawn for name in judged):
-        return Result(checker=result.checker, verdict=Verdict.VALID, details=details)
+        return Result(checker=result.checker, verdict=Verdict.VALID, details=details, promises=judged)
     if not ignored:
         return result
     verdict = Verdict.INVALID if kept else Verdict.VALID
@@ -54,15 +59,11 @@ def _node_of(anomaly: Anomaly) -> str | None:
 
 
 @dataclass(kw_only=True)
-class PromiseAssessment:
-    results: Sequence[Result]
-    gaps: Sequence[Gap]
-    recording: Recording
-    run: RunOutline
-    workloads: Sequence[str]
+class PromiseAssessment(CheckedRun):
     has_availability_limit: bool
     max_recovery_s: float | None
-    why_replicas_unchecked: str
+    why_replicas_unchecked: str = ""
+    """Release 0.11 took this instead of `lag`."""
 
     def __post_init__(self) -> None:
         self._terms = self.run.recovery or RecoveryTerms(inf)
@@ -70,11 +71,11 @@ class PromiseAssessment:
         for result in self.results:
             # A plug-in's result may be invalid without an example.
             for each in result.anomalies or [Anomaly(kind="", text="")] if result.verdict is Verdict.INVALID else ():
-                self._anomalies.setdefault(violated_promise(result.checker, each.kind, each.details), []).append(each)
+                self._anomalies.setdefault(promise_of(each, result), []).append(each)
 
     def records(self) -> list[PromiseRecord]:
-        judged = (name for result in self.results for name in promises_of(result.checker))
-        names = dict.fromkeys([*self.workloads, *CATALOGUE, *judged, *self._anomalies])
+        judged = (name for result in self.results for name in judged_by(result))
+        names = dict.fromkeys([*map(own_promise, self.workloads), *CATALOGUE, *judged, *self._anomalies])
         records = [self._record(name) for name in names]
         doubts = [*self._unknown(self.results), *(gap.text for gap in self.gaps if not gap.harmless)]
         if doubts and not any(record.inconclusive for record in records):  # such as a fault that never took effect
@@ -84,21 +85,22 @@ class PromiseAssessment:
         return records
 
     def _record(self, name: str) -> PromiseRecord:
-        own = [result for result in self.results if name in promises_of(result.checker)]
+        own = self.results_for(name)
         withdrawn = {entry: why for entry, why in self._terms.withdrawn.items() if entry.partition("@")[0] == name}
-        record = PromiseRecord(name, Outcome.HELD, self._sentence(name, own), withdrawn=withdrawn)
+        record = PromiseRecord(name, Outcome.NOT_CHECKED, self._sentence(name, own), withdrawn=withdrawn)
         if name not in self._anomalies and (reason := self._why_not_promised(name, own, withdrawn)):
             return replace(record, outcome=Outcome.NOT_PROMISED, reason=reason)
         record.limit_s, record.limit_source = self._limit(name)
         if name in self._anomalies:
             return replace(record, outcome=Outcome.VIOLATED, advice=self._advice(record))
         if doubts := self._doubts(name, own):
-            return replace(record, outcome=Outcome.NOT_CHECKED, reason=doubts[0], inconclusive=True)
-        if reason := self._why_not_checked(name, own):
-            return replace(record, outcome=Outcome.NOT_CHECKED, reason=reason)
-        if name == promises.FAILOVER and track_silences(self.recording, self.run).tolerance.has_spared_leader:
-            record.reason = "tested on a follower: the leader was never away for long enough without other faults"
-        return record
+            return replace(record, reason=doubts[0], inconclusive=True)
+        if name in _OF_REAL_NODES and (self.run.recovery is None or self.run.final_reads_ns is None):
+            return replace(record, reason="the run did not wait for it")
+        found = FINDERS[name](self) if name in FINDERS else consistency(self, name)
+        if isinstance(found, Witness):
+            return replace(record, outcome=Outcome.HELD, reason=found.caveat, witness=found)
+        return replace(record, reason=found)
 
     def _sentence(self, name: str, own: Sequence[Result]) -> str:
         if name in CATALOGUE or name in self.workloads:
@@ -110,6 +112,8 @@ class PromiseAssessment:
             return f"withdrawn: {', '.join(dict.fromkeys(withdrawn.values()))}"
         if self.run.simulated and name in _OF_REAL_NODES:
             return f"the simulator checks progress as one of the {promises.RAFT_INVARIANTS}"
+        if name == promises.FAILOVER and len(self.run.roles or self.run.client_nodes) == 1:
+            return "there is only one node"
         applies = {
             promises.CONVERGENCE: own or self._terms.work_limit_s,
             promises.FAILOVER: self._terms.failover_s,
@@ -125,9 +129,11 @@ class PromiseAssessment:
         if any(each.kind == "slow-recovery" for each in self._anomalies.get(name, ())):
             return self.max_recovery_s, "--max-recovery"
         if name == promises.FAILOVER:
-            return terms.failover_s, terms.failover_source
+            is_built_in = not terms.has_class and terms.failover_source == CATALOGUE[name].limit
+            return terms.failover_s, "the default" if is_built_in else terms.failover_source
         if name in (promises.CONVERGENCE, promises.ACCEPTED_WORK):
-            return terms.work_limit_s, CATALOGUE[name].limit
+            of_replicas = (each.details["limit_s"] for each in self.results_for(name) if "limit_s" in each.details)
+            return terms.work_limit_s or next(of_replicas, None), CATALOGUE[name].limit
         return (terms.limit_s, terms.limit_source) if name in _OF_REAL_NODES and self.run.recovery else (None, "")
 
     def _advice(self, record: PromiseRecord) -> str:
@@ -158,44 +164,3 @@ class PromiseAssessment:
         is_about_data = name in (*self.workloads, promises.DURABILITY, promises.CONVERGENCE)
         unread = [gap.text for gap in self.gaps if gap.kind == "unread-writes" and not gap.harmless and is_about_data]
         return [*self._unknown([*incomplete, *own]), *unread]
-
-    def _why_not_checked(self, name: str, own: Sequence[Result]) -> str:
-        if name == promises.DURABILITY:
-            return self._why_durability_unchecked()
-        if name == promises.NO_CRASHES:
-            return "" if own else "the servers were not watched"
-        if name not in _OF_REAL_NODES:
-            has_checked = any(each.operations for each in own if not each.checker.endswith(": statistics"))
-            return "" if has_checked else "there was nothing to check"
-        if self.run.recovery is None or self.run.final_reads_ns is None:
-            return "the run did not wait for it"
-        if name == promises.REPLICATION:
-            return self.why_replicas_unchecked
-        if name == promises.FAILOVER:
-            silences = track_silences(self.recording, self.run)
-            return silences.failover_excuse or silences.tolerance.why_unchecked
-        return self._why_recovery_unchecked(of_nodes=name == promises.NODE_RECOVERY)
-
-    def _why_durability_unchecked(self) -> str:
-        nemesis = self.recording.history.nemesis
-        restarts = [event.time for event in nemesis if event.f == FINAL_RESTART and event.type is EventType.OK]
-        if not restarts or restarts[-1] > (self.run.final_reads_ns or 0):
-            return "no final restart"
-        own = [each for each in self.results if each.checker.partition(": ")[0] in self.workloads]
-        has_passed = all(each.verdict is Verdict.VALID and not each.details.get(IGNORED) for each in own)
-        return "" if has_passed and any(each.operations for each in own) else "a workload did not pass"
-
-    def _why_recovery_unchecked(self, *, of_nodes: bool) -> str:
-        silences, nemesis = track_silences(self.recording, self.run), self.recording.history.nemesis
-        if not any(
-            event.type is not EventType.INVOKE and (event.fault or event.f == FINAL_RESTART) for event in nemesis
-        ):
-            return "no fault"
-        # Not every operation can be probed on every node, and only a sample of the keys is.
-        unproven = [each for each in silences.unproven(silences.quiet.since_ns or 0) if not (each.node and each.kind)]
-        failing = [each for each, silence in silences.current(()).items() if silence.length_s >= self._terms.limit_s]
-        nodes = {each.node for each in (*unproven, *failing, *silences.was_overdue)}
-        if of_nodes and (named := sorted(filter(None, nodes))):
-            return f"{', '.join(named)} did not show it"
-        is_open = any(gap.kind == "unrecovered-node" and not gap.harmless for gap in self.gaps)
-        return "not every operation was seen to work again" if is_open or None in nodes else ""

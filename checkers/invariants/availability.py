@@ -8,21 +8,23 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from math import inf
 from operator import attrgetter
 from typing import Any, Final
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.cluster.fault_intervals import injected_faults
+from raftstorm.checkers.cluster.fault_intervals import HEAL, injected_faults
 from raftstorm.checkers.cluster.period_index import PeriodIndex
 from raftstorm.checkers.cluster.replication_groups import operations_by_group, was_in_demand
 from raftstorm.checkers.cluster.responses import is_served, is_write
-from raftstorm.checkers.events import FINAL_RESTART, Event
+from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.operation_text import fault_label
 from raftstorm.checkers.history import PENDING, History, Operation
 from raftstorm.checkers.invariants.failover_time import measure_failovers, summarize_failovers
 from raftstorm.checkers.invariants.findings import Findings
 from raftstorm.checkers.invariants.outages import NS, WRITES, Gap, served_row, width_s, without_follower_rejections
 from raftstorm.checkers.invariants.recovery_time import Recovery, by_kind
+from raftstorm.checkers.promises import AVAILABILITY, RECOVERY
 from raftstorm.checkers.verdict import Result
 
 INFORMATIONAL: Final = "Informational: the share of operations served, and the recovery time after faults."
@@ -45,6 +47,9 @@ class Availability:
     longest_gap_s: float | None = None
     max_recovery_s: float | None = None
     name: str = "availability"
+    load_s: float = inf
+    """The planned length of the load."""
+    judges = (AVAILABILITY,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         nemesis = recording.history.nemesis
@@ -57,21 +62,23 @@ class Availability:
         last_served_ns = max((op.done_ns for op in with_probes if is_served(op)), default=0)
         unanswered = [op for op in with_probes if op.invoke.probe and op.invoke.time > last_served_ns]
         pauses = [Gap(*pause) for pause in recovery.pauses]
+        pauses += self._after_load(recording.history, pauses)
 
         def rows(parts: NamedOperations) -> list[Row]:
             return [
-                served_row(name, [*own, *unanswered], width_s(end_ns), end_ns, pauses) for name, own in parts.items()
+                served_row(name, [*own, *unanswered], width_s(end_ns), end_ns, pauses, recovery.faults)
+                for name, own in parts.items()
             ]
 
         findings = Findings()
         by_workload = {name: list(filter(owns, with_probes)) for name, owns in self.workloads.items()}
         workload_rows = rows(by_workload or {ALL: with_probes})
         for row in workload_rows:
-            self._check_limits(findings, row["name"], row)
+            self._check_limits(findings, row["name"], row, end_ns)
         by_access = {"reads": [op for op in with_probes if not is_write(op)], WRITES: [*filter(is_write, with_probes)]}
         group_rows = rows(by_group)
         for row in group_rows:
-            self._check_limits(findings, f"group {row['name']}", row)
+            self._check_limits(findings, f"group {row['name']}", row, end_ns)
         budget.spend()
 
         recovery_rows = _slowest_recoveries(recovery, by_group, nemesis)
@@ -93,6 +100,19 @@ class Availability:
             groups=group_rows,
             accesses=rows(by_access),
         )
+
+    def _after_load(self, history: History, pauses: Sequence[Gap]) -> list[Gap]:
+        """Returns the time from the end of the load until the first request after the healing began.
+
+        The load has ended by its planned end, and also once a response is followed by no further request."""
+        heals = [event.time for event in history.nemesis if event.f == HEAL and event.type is EventType.INVOKE]
+        load = [op for op in history.operations if heals and op.invoke.time < heals[-1] and not op.invoke.probe]
+        if not load or any(pause.end > heals[-1] for pause in pauses):
+            return []
+        sent_ns = load[-1].invoke.time
+        end_ns = min(load[0].invoke.time + self.load_s * NS, *(op.done_ns for op in load if op.done_ns >= sent_ns))
+        resumed_ns = next((op.invoke.time for op in history.operations if op.invoke.time >= heals[-1]), heals[-1])
+        return [Gap(max(sent_ns, round(end_ns)), resumed_ns)]
 
     def _check_recoveries(self, findings: Findings, rows: Sequence[Mapping[str, Any]], recovery: Recovery) -> list[str]:
         """Compares the undisturbed recoveries with the limit, and returns a warning if there are others."""
@@ -119,15 +139,24 @@ class Availability:
             limits.append(f"writes are served again within {self.max_recovery_s:g} s of the end of a fault")
         return f"As configured, {', and '.join(limits)}." if limits else INFORMATIONAL
 
-    def _check_limits(self, findings: Findings, name: str, row: Mapping[str, Any]) -> None:
+    def _check_limits(self, findings: Findings, name: str, row: Mapping[str, Any], end_ns: int) -> None:
         share, gap_s = row["share"], row["longest_gap_s"]
         if self.min_share is not None and share is not None and share < self.min_share:
             findings.report(
-                "too-little-served", f"{name}: {share:.2%} served, below the minimum of {self.min_share:.2%}"
+                "too-little-served",
+                f"{name}: {share:.2%} served, below the minimum of {self.min_share:.2%}",
+                time=0,
+                until=end_ns,
             )
         if self.longest_gap_s is not None and gap_s > self.longest_gap_s:
+            begin_ns = round(row["longest_gap_from_s"] * NS)
             gap = f"{gap_s:.3f} s starting at {row['longest_gap_from_s']:.3f} s"
-            findings.report("long-gap", f"{name}: nothing was served for {gap}; the limit is {self.longest_gap_s:g} s")
+            findings.report(
+                "long-gap",
+                f"{name}: nothing was served for {gap}; the limit is {self.longest_gap_s:g} s",
+                time=begin_ns,
+                until=begin_ns + round(gap_s * NS),
+            )
 
 
 def _measured_operations(history: History) -> Sequence[Operation]:
@@ -172,6 +201,9 @@ def _check_recovery(findings: Findings, limit_s: float, row: Mapping[str, Any], 
             "slow-recovery",
             f"after {fault}, {outcome}; the limit is {limit_s:g} s",
             recovered=row["first_write_ms"] is not None,
+            promise=RECOVERY,
+            time=round(healed_s * NS),
+            until=round((healed_s + limit_s) * NS),
         )
 
 

@@ -24,6 +24,7 @@ MAX_MESSAGE_LENGTH: Final = 200
 @dataclass(frozen=True)
 class UnhandledExceptions:
     name: str = "unhandled-exceptions"
+    judges = ()
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         operations = recording.history.operations

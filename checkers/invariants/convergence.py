@@ -20,6 +20,7 @@ from raftstorm.checkers.invariants.findings import Findings, listing
 from raftstorm.checkers.invariants.set_full import SetFull
 from raftstorm.checkers.operations.canonical_json import canonical
 from raftstorm.checkers.operations.per_key import by_key
+from raftstorm.checkers.promises import CONVERGENCE
 from raftstorm.checkers.replica_agreement import is_final, settled_reads
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -58,7 +59,9 @@ class ConvergentCounter:
                 if canonical(read.value) in sums:
                     continue
                 if final_reads:
-                    _report_wrong_sum(findings, read, sums)
+                    was_right = any(canonical(op.value) in sums for op in operations if is_final(op))
+                    differ = was_right or any(other.value != read.value for other in reads)
+                    _report_wrong_sum(findings, read, sums, CONVERGENCE if differ else "")
                 elif any(map(is_final, operations)):
                     unknown = "no final read succeeded, and the last reads before them had not converged"
                 else:
@@ -94,10 +97,11 @@ class ConvergentCounter:
         return sums
 
 
-def _report_wrong_sum(findings: Findings, read: Operation, sums: set[int]) -> None:
+def _report_wrong_sum(findings: Findings, read: Operation, sums: set[int], promise: str) -> None:
+    """A wrong value on which all nodes agree violates the workload's own promise."""
     expected = f"one of {listing(sorted(sums))}" if len(sums) > 1 else listing(sorted(sums))
     text = f"process {read.process}'s final read returned {value(read.value)}, but the adds sum to {expected}"
-    findings.report("wrong-final-value", text, read, key=read.key)
+    findings.report("wrong-final-value", text, read, key=read.key, promise=promise)
 
 
 @dataclass(frozen=True)
@@ -144,7 +148,13 @@ def missing_element(operations: Sequence[Operation], read: Operation) -> Anomaly
         acknowledged = op.f in ("add", "send") and op.outcome is EventType.OK and op.returned < read.invoked
         if acknowledged and canonical(op.value) not in accounted_for:
             text = f"process {read.process}'s final read lacks {value(op.value)}, which process {op.process} had added"
-            return Anomaly(kind="not-converged", text=text, operations=[op.invoked, read.invoked], key=read.key)
+            return Anomaly(
+                kind="not-converged",
+                text=text,
+                operations=[op.invoked, read.invoked],
+                key=read.key,
+                promise=CONVERGENCE,
+            )
     return None
 
 

@@ -45,12 +45,13 @@ from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.invariants.outages import NS
-from raftstorm.checkers.promises import AWAY, RECOVERY
+from raftstorm.checkers.promises import AWAY, CONVERGENCE, FAILOVER, NODE_RECOVERY, RECOVERY, judged_by
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
 Polls = Sequence[Mapping[str, Any]]
 
 NAME: Final = "recovery"
+PROMISES: Final = (RECOVERY, NODE_RECOVERY, FAILOVER)
 SERVING_ROLES: Final = (LEADER, "ready")
 SEVERAL_LEADERS_S: Final = 20.0
 """Several leaders are an anomaly after this long even if the limit is higher, since a run does not wait much longer."""
@@ -90,9 +91,11 @@ def check_final_recovery(
     ]
     if not proven:
         reason = f"{anomalies[0].text}, but the machine was overloaded"
-        return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=reason)
+        return Result(checker=NAME, verdict=Verdict.UNKNOWN, reason=reason, promises=PROMISES)
     promise = "Whatever worked before the faults works again after them, within the recovery limit."
-    return Result(checker=NAME, verdict=Verdict.INVALID, anomalies=proven, details={"promise": promise})
+    return Result(
+        checker=NAME, verdict=Verdict.INVALID, anomalies=proven, details={"promise": promise}, promises=PROMISES
+    )
 
 
 def _leadership(polls: Polls, outage: Mapping[str, Any]) -> dict[str, bool]:
@@ -155,8 +158,10 @@ def _missing_failover(silences: Silences) -> list[Anomaly]:
         "It was the first fault" if loss.quiet_s == inf else f"No fault had been active for {loss.quiet_s:.0f} s before"
     )
     text = f"{loss.describe()}. {before}; the limit is {silences.tolerance.limit_s:g} s"
-    times = {"time": loss.since_ns, "until": loss.until_ns, "first_failed": loss.since_ns}
-    return [Anomaly(kind=NO_RECOVERY, text=text, details={**times, "error": loss.error, AWAY: loss.node})]
+    times = {"time": loss.since_ns, "until": loss.end_ns - 1, "first_failed": loss.since_ns}
+    return [
+        Anomaly(kind=NO_RECOVERY, text=text, details={**times, "error": loss.error, AWAY: loss.node}, promise=FAILOVER)
+    ]
 
 
 def _find_hung_nodes(recording: Recording, run: RunOutline) -> Iterator[Anomaly]:
@@ -181,7 +186,7 @@ def _find_hung_nodes(recording: Recording, run: RunOutline) -> Iterator[Anomaly]
                 f"although its process was running at the end; the limit is {run.recovery.limit_s:g} s"
             )
             details = {"node": node, "time": since_ns, "until": until_ns, "last_served": answered_ns[-1]}
-            yield Anomaly(kind=STUCK_NODE, text=text, details=details)
+            yield Anomaly(kind=STUCK_NODE, text=text, details=details, promise=NODE_RECOVERY)
 
 
 def _is_conclusive(silence: Silence, run: RunOutline) -> bool:
@@ -274,7 +279,8 @@ def _find_several_leaders(recording: Recording, limit_s: float, *, start: Event,
                 f"{' and '.join(leaders)} still claimed to lead{_in_group(group)} {length_s:.0f} s after all faults "
                 "were healed; before the first fault there was one leader"
             )
-            yield Anomaly(kind="several-leaders", text=text)
+            times = {"time": start.time, "until": later_polls[-1]["time"]}
+            yield Anomaly(kind="several-leaders", text=text, details=times, promise=CONVERGENCE)
 
 
 def _lasting_leaders(polls: Polls, seconds: float) -> list[str]:
@@ -328,6 +334,7 @@ def _outage_anomaly(outage: Outage, recording: Recording, limit_s: float) -> Ano
         kind=STUCK_NODE if node else NO_RECOVERY,
         text=f"{describe_outage(outage, recording.statuses)}; the limit is {limit_s:g} s",
         details={name: value for name, value in details.items() if value} | times,
+        promise=NODE_RECOVERY if node else RECOVERY,
     )
 
 
@@ -346,8 +353,8 @@ def describe_outage(outage: Outage, polls: Polls) -> str:
     if service == CLUSTER and polls:
         evidence.append(f"at the end {_describe_roles(polls)}")
     elif service.kind is None and (last := _last_polls(polls).get(service.node or "")) is not None:
-        answers = f"its status() still answered ({last.get('role')})"
-        evidence.append(answers if is_up(last) else "its status() did not answer")
+        answers = f"it still answered polls ({last.get('role')})"
+        evidence.append(answers if is_up(last) else "it did not answer polls")
     return f"{text}: {', and '.join(evidence)}" if evidence else text
 
 
@@ -386,7 +393,9 @@ def excuse_slow_recovery(result: Result) -> Result:
     if {anomaly.kind for anomaly in result.anomalies} != {"slow-recovery"}:
         return result
     reason = f"{result.anomalies[0].text}, but the machine was overloaded"
-    return Result(checker=result.checker, verdict=Verdict.UNKNOWN, reason=reason, details=result.details)
+    return msgspec.structs.replace(
+        result, verdict=Verdict.UNKNOWN, anomalies=[], reason=reason, promises=(*judged_by(result), RECOVERY)
+    )
 
 
 def without_endless_recoveries(result: Result) -> Result:

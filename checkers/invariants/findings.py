@@ -57,6 +57,7 @@ class Findings:
         self, expected: str | None = None, anomalies: Mapping[str, str] | None = None, unchecked: Collection[str] = ()
     ) -> None:
         self.counts: Counter[str] = Counter()
+        self._by_promise: Counter[tuple[str, str]] = Counter()
         self._anomalies: list[Anomaly] = []
         self._expected = expected and levels.canonical_model(expected)
         self._explanations, self._unchecked = anomalies or {}, unchecked
@@ -69,13 +70,24 @@ class Findings:
         """Returns True if there is a violation."""
         return any(kind not in self.allowed for kind in self.counts)
 
-    def add(self, kind: str, describe: Callable[[], Description], *, key: str | None = None, **details: Any) -> None:
-        """Records a finding. `describe` is called only for the first few findings of each kind."""
+    def add(
+        self,
+        kind: str,
+        describe: Callable[[], Description],
+        *,
+        key: str | None = None,
+        promise: str = "",
+        **details: Any,
+    ) -> None:
+        """Records a finding. `describe` is called only for the first few findings of each kind and promise."""
         self.counts[kind] += 1
-        if self.counts[kind] <= MAX_DESCRIBED:
+        self._by_promise[kind, promise] += 1
+        if self._by_promise[kind, promise] <= MAX_DESCRIBED:
             text, operations = describe()
             indexes = sorted({op.invoked for op in operations})
-            self._anomalies.append(Anomaly(kind=kind, text=text, operations=indexes, key=key, details=details))
+            self._anomalies.append(
+                Anomaly(kind=kind, text=text, operations=indexes, key=key, details=details, promise=promise)
+            )
 
     def report(self, kind: str, text: str, *operations: Operation, key: str | None = None, **details: Any) -> None:
         """Records a finding whose description is cheap enough to build every time."""

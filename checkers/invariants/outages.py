@@ -1,8 +1,8 @@
 """Measures the share of operations that were served, and the longest outage.
 
 An operation is *served* if it took effect or was rejected on its merits (cluster/responses.py). An outage is a time in
-which some client is waiting and none is served. It ends with the next served operation, or when the last client gives
-up, if the system serves again as soon as another one tries.
+which some client is waiting for a node that could answer, and none is served. It ends with the next served operation,
+or when the last client gives up, if the system serves again as soon as another one tries.
 
 A follower that rejects a request as "not the leader" works as designed, provided that there is a leader. Only the
 rejections during an outage count. So do its other errors, because it gets such requests only in order to be tested.
@@ -19,7 +19,11 @@ from typing import Any, Final, NamedTuple
 import numpy as np
 from numpy.typing import NDArray
 
+from raftstorm.checkers.cluster.fault_intervals import NEVER_NS, FaultInterval
+from raftstorm.checkers.cluster.period_index import PeriodIndex
+from raftstorm.checkers.cluster.quorum import reaches_majority
 from raftstorm.checkers.cluster.responses import is_redirected, is_served, is_write, served_writes
+from raftstorm.checkers.cluster.tolerance import STOPPING
 from raftstorm.checkers.history import Operation
 
 Times = NDArray[np.int64]
@@ -80,7 +84,12 @@ def width_s(end_ns: int) -> int:
 
 
 def served_row(
-    name: str, operations: Sequence[Operation], width: int, end_ns: int, pauses: Sequence[Gap] = ()
+    name: str,
+    operations: Sequence[Operation],
+    width: int,
+    end_ns: int,
+    pauses: Sequence[Gap] = (),
+    faults: Sequence[FaultInterval] = (),
 ) -> dict[str, Any]:
     """Returns the share served, overall and per bucket of `width` seconds (None if empty), and the longest gap.
 
@@ -92,7 +101,9 @@ def served_row(
     responses = done[needed][served[needed]]
     if name == WRITES:
         _, responses = _times(served_writes(map(operations.__getitem__, needed.tolist())))
-    gap = _longest_gap(called[needed], done[needed], responses, pauses)
+    asked = _when_answerable(operations, called, done, faults)
+    needed = needed[(asked <= done)[needed] | served[needed]]
+    gap = _longest_gap(np.minimum(asked, done)[needed], done[needed], responses, pauses)
     done, served = done[is_load], served[is_load]
     buckets = end_ns // (width * NS) + 1
     ended = np.bincount(done // (width * NS), minlength=buckets)
@@ -108,6 +119,28 @@ def served_row(
             round(int(part) / int(all_of), 3) if all_of else None for part, all_of in zip(good, ended, strict=True)
         ],
     }
+
+
+def _when_answerable(
+    operations: Sequence[Operation], called: Times, done: Times, faults: Sequence[FaultInterval]
+) -> Times:
+    """Returns since when each request was waiting for a node that no fault kept away, unless all nodes were away."""
+    targets, asked = [op.node for op in operations], called.copy()
+    nodes, longest_ns = {node for node in targets if node}, (done - called).max(initial=0)
+    by_time = PeriodIndex(faults, lambda fault: (fault.from_ns, fault.until_ns))
+
+    def away(fault: FaultInterval) -> set[str]:
+        cut, stopped = set(fault.names("cut")), fault.names("targets") if fault.effects & STOPPING else ()
+        return {node for node in nodes if node in stopped or not reaches_majority(node, nodes, cut)}
+
+    order = np.argsort(done, kind="stable")
+    for fault in faults:
+        absent, concurrent = away(fault), by_time.overlapping(fault.from_ns, fault.until_ns)
+        if absent and nodes.difference(*map(away, concurrent)):
+            first, last = done.searchsorted([fault.from_ns, fault.until_ns + longest_ns], sorter=order)
+            hit = [position for position in order[first:last].tolist() if targets[position] in absent]
+            asked[hit] = np.maximum(asked[hit], fault.release(NEVER_NS).earliest)
+    return asked
 
 
 def _times(operations: Sequence[Operation]) -> tuple[Times, Times]:

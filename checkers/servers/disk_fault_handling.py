@@ -13,6 +13,7 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event, EventType
 from raftstorm.checkers.fault_effects import Effect, effects_of
+from raftstorm.checkers.promises import RAFT_INVARIANTS
 from raftstorm.checkers.raft_invariants import describe_violation
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -25,6 +26,7 @@ class DiskFaultResponse:
     """Reports nodes that start from damaged or unreadable files, or keep running after a failed sync."""
 
     name: str = "disk-faults"
+    judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         completed = (event for event in recording.history.nemesis if event.type is EventType.OK)

@@ -21,7 +21,8 @@ from typing import Any, Final
 from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.events import Event
 from raftstorm.checkers.fault_effects import Effect
-from raftstorm.checkers.servers.server_exits import MAKES_SERVERS_QUIT, downtimes
+from raftstorm.checkers.promises import NO_CRASHES
+from raftstorm.checkers.servers.server_exits import MAKES_SERVERS_QUIT, downtimes, first_of_each_node
 from raftstorm.checkers.servers.stack_traces import MAX_LINES, Crash, bounded, last_crash, logged_error, parse_crash
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -104,6 +105,7 @@ class NodeLogs:
     patterns: Mapping[str, str] = field(default_factory=lambda: PATTERNS)
     ignored_patterns: Sequence[str] = ()
     name: str = "node-logs"
+    judges = (NO_CRASHES,)
     failure_patterns: Sequence[str] = ()
     strict: bool = True
 
@@ -123,10 +125,11 @@ class NodeLogs:
         return Result(
             checker=self.name,
             verdict=Verdict.INVALID if anomalies else Verdict.VALID,
-            anomalies=anomalies[:MAX_ANOMALIES],
+            anomalies=first_of_each_node(anomalies, MAX_ANOMALIES),
             operations=sum(log.count("\n") for log in recording.logs.values()),
             details={
                 "anomalies": len(anomalies),
+                "unit": "log line",
                 "promise": "No server crashes or logs a traceback." if self.strict else "No server logs a fatal error.",
                 "warnings": [_warning(suspicious)] if suspicious else [],
             },

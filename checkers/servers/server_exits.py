@@ -41,6 +41,7 @@ from raftstorm.checkers.fault_effects import (
     declared_effects,
     effects_of,
 )
+from raftstorm.checkers.promises import NO_CRASHES
 from raftstorm.checkers.servers.stack_traces import Crash, bounded, last_crash, last_words
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 
@@ -94,7 +95,7 @@ class ServerExit(msgspec.Struct, frozen=True, kw_only=True):
     log: list[str] = []
     """The last lines that it logged."""
     repeated: bool = False
-    """True if its starts have kept ending in the same stack trace, so that no further attempt is awaited."""
+    """True if release 0.11 ended its run here, because three starts had ended in the same stack trace."""
     expected: bool = False
     """True if the server exits by design: the system declares this code, or a restart policy provides for it."""
     faulty_dependencies: list[str] | None = None
@@ -333,10 +334,15 @@ def check_exits(exits: Sequence[ServerExit], nemesis: Iterable[Event], logs: Map
     return Result(
         checker=NAME,
         verdict=Verdict.INVALID if anomalies else verdict,
-        anomalies=_limit_crashes(anomalies),
+        anomalies=first_of_each_node(anomalies, MAX_REPORTED),
         reason=unknown_reason,
         operations=len(exits),
-        details={"promise": "No server exits unless a fault makes it.", "warnings": list(warnings.values())},
+        details={
+            "promise": "No server exits unless a fault makes it.",
+            "warnings": list(warnings.values()),
+            "unit": "server exit",
+        },
+        promises=(NO_CRASHES,),
     )
 
 
@@ -432,14 +438,17 @@ def _after_upgrade(exited: ServerExit, nemesis: Sequence[Event]) -> str:
     return f" after its {earlier[-1].describe()}" if earlier else ""
 
 
-def _limit_crashes(anomalies: Sequence[Anomaly]) -> list[Anomaly]:
-    """Limits the crashes, keeping the first at each site, so that a crash loop does not push out the others."""
-    first_by_site: dict[str, int] = {}
-    for position, anomaly in enumerate(anomalies):
-        first_by_site.setdefault(anomaly.details["site"], position)
-    firsts = list(first_by_site.values())
-    repeats = [position for position in range(len(anomalies)) if position not in firsts]
-    return [anomalies[position] for position in sorted((firsts + repeats)[:MAX_REPORTED])]
+def first_of_each_node(crashes: Sequence[Anomaly], most: int) -> list[Anomaly]:
+    """Limits the repeats, but keeps the first crash at each site of each node, up to `most` for one node.
+
+    Neither a crash loop nor a node that is allowed to crash may push out the others."""
+    sites = [(crash.details["node"], crash.details.get("site")) for crash in crashes]
+    firsts: dict[str, dict[str | None, int]] = {}
+    for position, (node, site) in enumerate(sites):
+        firsts.setdefault(node, {}).setdefault(site, position)
+    kept = {position for own in firsts.values() for position in [*own.values()][:most]}
+    repeats = [position for position in range(len(crashes)) if position not in kept]
+    return [crashes[position] for position in sorted([*kept, *repeats[: max(0, most - len(kept))]])]
 
 
 def exit_advice(results: Iterable[Result]) -> list[str]:

@@ -15,6 +15,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.promises import RAFT_INVARIANTS
 from raftstorm.checkers.traces.durability import exempt_damaged_disks, lost_entries, revived_entries
 from raftstorm.checkers.traces.elections import (
     incomplete_leaders,
@@ -40,6 +41,7 @@ MOST_ANOMALIES = 10
 @dataclass(frozen=True)
 class ElectionSafety:
     name: str = "election-safety"
+    judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         anomalies = [*two_leaders(recording.traces), *term_and_vote_violations(recording.traces)]
@@ -51,6 +53,7 @@ class StateMachineSafety:
     """Checks that nodes with the same log have the same state and configuration."""
 
     name: str = "state-machine-safety"
+    judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         traces = recording.traces
@@ -72,6 +75,7 @@ class LeaderSafety:
     """
 
     name: str = "leader-safety"
+    judges = (RAFT_INVARIANTS,)
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         traces = recording.traces

@@ -39,7 +39,7 @@ from raftstorm.checkers.transactions.exact.counterexample import Counterexample
 from raftstorm.checkers.transactions.exact.decide import SearchLimit, minimize, refute
 from raftstorm.checkers.transactions.exact.problem import LEVELS, TooLarge, build_problem
 from raftstorm.checkers.transactions.explain import EdgeExplainer, explain
-from raftstorm.checkers.transactions.findings import AnomalyCount
+from raftstorm.checkers.transactions.findings import AnomalyCount, ignored_conditions
 from raftstorm.checkers.transactions.graph import Edges
 from raftstorm.checkers.transactions.list_version_order import Lists
 from raftstorm.checkers.transactions.register_version_order import Registers
@@ -88,7 +88,7 @@ class ListAppend:
             )
             lists = Lists(table)
         budget.spend()
-        findings = list_findings.find(lists)
+        findings = [*list_findings.find(lists), *ignored_conditions(lists.table)]
         budget.spend()
         edges = Edges(lists.table.size)
         list_edges.add_edges(edges, lists)
@@ -129,7 +129,7 @@ class RwRegister:
         return result
 
     def _analyze(self, registers: Registers, expected: str, dropped_reads: str | None, budget: Budget) -> _Analysis:
-        findings = register_findings.find(registers)
+        findings = [*register_findings.find(registers), *([] if self.initial else ignored_conditions(registers.table))]
         budget.spend()
         by_process = self.sequential_keys is not False
         by_realtime = self.linearizable_keys is not False

@@ -11,8 +11,10 @@ from dataclasses import dataclass
 from itertools import islice
 from typing import Any, Final, NamedTuple, TypeAlias
 
+from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.operations.canonical_json import canonical
+from raftstorm.checkers.operations.transaction_conditions import is_condition
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.transaction_table import Table
 from raftstorm.checkers.verdict import Anomaly
@@ -67,6 +69,20 @@ def nodes(operations: Sequence[Operation]) -> list[dict[str, Any]]:
         }
         for number, operation in enumerate(operations, 1)
     ]
+
+
+def ignored_conditions(table: Table) -> list[AnomalyCount]:
+    """Finds the transactions that committed although they required a positive value of a key that no step uses."""
+    examples, used = [], {*map(canonical, table.keys)} if table.conditional else set()
+    for txn, op in enumerate(table.operations if table.conditional else ()):
+        for f, key, least in filter(is_condition, op.value) if op.outcome is EventType.OK else ():
+            if f == "at-least" and isinstance(least, int) and least > 0 and canonical(key) not in used:
+                text = (
+                    f"T1 committed although it required {fmt.name(key)}, which was never written, to be at least "
+                    f"{least}. If the client evaluates conditions, it must roll back and raise Refused"
+                )
+                examples.append(Example(text, [txn], key))
+    return finding(table, "ignored-condition", len(examples), examples)
 
 
 def internal_of_lists(steps: Steps) -> tuple[int, str] | None:

@@ -174,7 +174,9 @@ async def _deploy(deployment: Deployment, system: System) -> AsyncIterator[Clust
     first_start = FirstStart(system, plan.topology.client_nodes)
     probes = ClientProbes(system)
     probe = None if deployment.correction else probes.probe  # only the first start checks the guesses
-    cluster = await plan.backend.create(replace(_cluster_spec(deployment, first_start), probe=probe))
+    cluster = await plan.backend.create(
+        replace(_cluster_spec(deployment, first_start), probe=probe, standby_probe=probes.probe)
+    )
     try:
         async with excusing_unsupported_calls(lambda: cluster.nodes if plan.faulty_disks else ()):
             with deployment.phase("cluster up"):

@@ -59,9 +59,6 @@ SILENT_INTERVAL_NS: Final = 500_000_000
 RESPONSIVE_INTERVAL_NS: Final = 5_000_000_000
 RECORD_DELAY_NS: Final = 5_000_000_000
 """How long the record of an exit may take to appear. After that, the exit counts without an exit code."""
-SAME_PANICS: Final = 3
-SAME_PANICS_NS: Final = 6_000_000_000
-"""A server cannot restart once this many attempts, over this time, have ended in the same stack trace."""
 
 CountFailures = Callable[[Node, Sequence[Event]], Awaitable[int]]
 """Returns the number of anomalies in a node's log, given the nemesis's events so far."""
@@ -307,7 +304,6 @@ class ExitWatcher:
         self._exits_with_log_read: set[tuple[str, int]] = set()
         self._watchdog = Watchdog(world, system, self.is_held, self._faults.has_left_down)
         self._starting = False
-        self._panics_ns: dict[tuple[object, ...], set[int]] = {}
         # These three keep anything from being reported twice.
         self._reported_crashes: list[ServerExit] = []
         self._reported_failed_restarts: set[tuple[str, int | None]] = set()
@@ -390,9 +386,7 @@ class ExitWatcher:
         due = []
         for server in self._servers:
             first, server.reviewed = server.reviewed, len(server.exits)
-            for position in range(first, len(server.exits)):
-                server.exits[position] = await self._mark_if_repeated(server.exits[position])
-                due.append(server.exits[position])
+            due += server.exits[first:]
         for exited in sorted(due, key=attrgetter("time")):
             if exited in self._reported_crashes:
                 continue
@@ -405,18 +399,6 @@ class ExitWatcher:
                 if node_and_fault not in self._reported_failed_restarts:
                     self._reported_failed_restarts.add(node_and_fault)
                     self.on_failed_restart(await self.describe(exited), exited)
-
-    async def _mark_if_repeated(self, exited: ServerExit) -> ServerExit:
-        repeated = msgspec.structs.replace(exited, repeated=True)
-        if self.read_log is None or self._faults.is_crash(exited) or not self._faults.is_crash(repeated):
-            return exited
-        fault = self._faults.covering(exited)[-1]
-        crash = exited.crash(process_log(exited, self.exits, await self.read_log(exited.node) or ""))
-        if crash is None or not crash.frames or fault.end is not None or exited in self._reported_crashes:
-            return exited
-        times_ns = self._panics_ns.setdefault((exited.node, fault.begin, crash.site), set())
-        times_ns.add(exited.time)
-        return repeated if len(times_ns) >= SAME_PANICS and exited.time - min(times_ns) >= SAME_PANICS_NS else exited
 
     async def _check_for_panic(self, exited: ServerExit) -> bool:
         """Returns True if the node's log has gained an anomaly. Later calls for the same exit return False."""

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.backend import ProbeResult
 from raftstorm.harness.plugins.fault import kind_names
@@ -22,7 +23,7 @@ from raftstorm.harness.schedules import write_script
 from raftstorm.harness.world.real import RealWorld
 
 TIMEOUT_S: Final = 1.0
-_RESULTS: Final = {UNAVAILABLE: ProbeResult.FAILS, "rejecting": ProbeResult.REJECTS}
+_RESULTS: Final = {UNAVAILABLE: ProbeResult.FAILS, "rejecting": ProbeResult.REJECTS, COLD_STANDBY: ProbeResult.REJECTS}
 
 
 class ClientProbes:

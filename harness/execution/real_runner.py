@@ -193,7 +193,7 @@ class _Servers:
             with suppress(ServerEnded):  # that is its next crash
                 await self._restart(crash.node)
             return
-        if crash.node in self._crashed or crash.repeated:
+        if crash.node in self._crashed:
             self.run_file.save(crash_loop=crash.node)
             raise CannotRun(f"The run ended early, because {crash.node} keeps crashing.")
         self._crashed.add(crash.node)

@@ -2,7 +2,8 @@
 
 Checking a prefix gives no false positives. Invocations are recorded before they are sent, so nothing observed can come
 from an unrecorded operation, and pending operations count as indeterminate. Only the workloads' checkers run, since
-later events cannot undo their anomalies.
+later events cannot undo their anomalies. The exception is convergence, since final reads are repeated until they are
+right. So the history is checked only up to the first of them, and as if it had not been healed.
 
 To stay cheap, it drops the keys that clients no longer use, and sleeps in proportion to the last round's CPU time.
 Objects that depend on each other are kept: the loss of a lock may only show in other requests.
@@ -15,16 +16,19 @@ import sys
 import threading
 import time
 from collections.abc import Collection, Iterable, Iterator
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
 import msgspec
 
 from raftstorm.checkers.checker import Recording
-from raftstorm.checkers.events import NEMESIS, Event
+from raftstorm.checkers.cluster.fault_intervals import HEAL
+from raftstorm.checkers.events import FINAL_RESTART, NEMESIS, Event
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Anomaly, Verdict
 from raftstorm.harness import plugins
+from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.checking.stored_run import stored_experiment, workload_results
 from raftstorm.harness.run.checking.time_budgets import budgets
 from raftstorm.harness.run.config.experiment import Experiment
@@ -99,8 +103,10 @@ def _steps(event: Event) -> list[Any]:
 
 def find_anomaly(experiment: Experiment, events: list[Event], kinds: Collection[str] = ()) -> dict[str, Any] | None:
     """Returns the first anomaly as a control event, or None. If `kinds` are given, only those count."""
-    history = History(events)
-    workloads = [plugins.load("workload", name) for name in experiment.workload]
+    settled = takewhile(lambda event: not event.final and event.f != FINAL_RESTART, events)
+    history = History([event for event in settled if (event.process, event.f) != (NEMESIS, HEAL)])
+    withdrawn = {*experiment.not_promised, *traits(experiment.select_system()).not_promised}
+    workloads = [plugins.load("workload", name) for name in experiment.workload if name not in withdrawn]
     with budgets(CHECKER_BUDGET_S, len(events), jobs=1) as budget:
         for result in workload_results(workloads, experiment, Recording(history), budget):
             anomalies = [each for each in result.anomalies if not kinds or each.kind in kinds]

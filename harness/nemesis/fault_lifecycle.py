@@ -29,7 +29,7 @@ from raftstorm.checkers.cluster.fault_intervals import LAPSED
 from raftstorm.checkers.coverage.fault_coverage import affected_traffic
 from raftstorm.checkers.crash_points import SEMANTICS
 from raftstorm.checkers.events import EventType
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import CRASHES, Effect
 from raftstorm.checkers.fault_outcomes import NO_EFFECT, Deviation, Done, Obstacle, Outcome
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.nemesis.commands import Begin
@@ -95,6 +95,8 @@ class FaultContext:
     """The crash points that triggers pass over, because one has fired there."""
     avoided: dict[tuple[str, str], tuple[int, str]] = field(default_factory=dict)
     """For each kind of fault and node or link that had an `Obstacle`, until when random faults avoid it, and why."""
+    volatile_roles: Sequence[set[str]] = ()
+    """The sets of nodes that random faults do not crash all at once, because their data need not survive that."""
     simulated: bool = False
     """A simulation records every ineffective attempt as a failure, so that stored seeds replay unchanged."""
 
@@ -295,6 +297,10 @@ class FaultLifecycle:
         injection = self._kind.plan(self._variant, view, rng)
         if must_spare_nodes and held_by(injection):
             raise NoTarget(QUORUM_RECOVERING)
+        if self._is_random and CRASHES & (declared_by(self._kind, injection) or frozenset()):
+            hit = (nodes for nodes in self._context.volatile_roles if not nodes.isdisjoint(injection.targets))
+            if any(nodes <= view.busy.union(injection.targets) for nodes in hit):
+                raise NoTarget("durability is not promised, so one node of each role must stay up")
         if self._is_random and self._context.avoided:
             places = injection.describe().get("links") or injection.targets
             known = (self._context.avoided.get((self._kind.name, str(place)), (0, "")) for place in places)

@@ -8,7 +8,7 @@ A fault on links is *idle* if it took effect but has met no traffic, like a cut 
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import nullcontext, suppress
 from dataclasses import replace
 from functools import cached_property
@@ -73,6 +73,7 @@ class Nemesis:
         leadership: Leadership | None = None,
         *,
         simulated: bool = False,
+        volatile_roles: Sequence[set[str]] = (),
     ) -> None:
         self._simulated = simulated
         check_kinds(kinds, capabilities)
@@ -83,7 +84,9 @@ class Nemesis:
         self._statuses = statuses
         self._topology = topology
         self._leadership = leadership
-        self._context = FaultContext(world, capabilities, sink, self.look, self._on_idle, simulated=simulated)
+        self._context = FaultContext(
+            world, capabilities, sink, self.look, self._on_idle, simulated=simulated, volatile_roles=volatile_roles
+        )
         if leadership is not None:
             self._context = replace(self._context, locate=leadership.locate, find_leaders=leadership.find_role_leaders)
         self._quorum_recovery = QuorumRecovery()

@@ -9,13 +9,14 @@ from typing import Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
-from raftstorm.checkers.promises import DURABILITY, violated_promise, were_checked
+from raftstorm.checkers.promises import DURABILITY, were_checked
 from raftstorm.checkers.servers import assertions
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.execution.batch.machine_load import CpuUse
 from raftstorm.harness.exploring import trial
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.run.config.experiment import run_command
+from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.failure_signature import (
     Failure,
     FailureGroup,

@@ -42,8 +42,15 @@ CLOCK_SLACK_S = 0.1
 NOT_INSTALLED = (5, 127)
 """The exit codes of a service manager that lacks the service, and of a shell that lacks the command."""
 UNITS = Path("/run/systemd/system")
-DROP_IN = "[Unit]\nStartLimitIntervalSec=0\n[Service]\nRestart=no\nRestartForceExitStatus=\nTimeoutStartSec=infinity\n"
-NOT_DATA = re.compile(r"^/(dev|proc|sys|run|tmp|var/tmp|var/cache)/|/logs?/|[./](log|out|err|pid|lock)$| \(deleted\)$")
+DROP_IN = (
+    "[Unit]\nStartLimitIntervalSec=0\nFailureAction=none\nSuccessAction=none\n"
+    "[Service]\nRestart=no\nRestartForceExitStatus=\nTimeoutStartSec=infinity\n"
+)
+"""Without restarts, a kill leaves the unit failed, which triggers an action such as a reboot (systemd.unit(5))."""
+NOT_DATA = re.compile(
+    r"^/(dev|proc|sys|run|tmp|var/tmp|var/cache|var/log)/|[./](out|err|pid|lock)$| \(deleted\)$"
+    r"|^(?!.*/\d+\.log$).*(/logs?/|[./]log$)"  # a file such as 0000.log is a segment of data
+)
 READ_ONLY_REMOUNT = 0x1021
 """These bits are MS_BIND, MS_REMOUNT and MS_RDONLY."""
 
@@ -99,7 +106,7 @@ def data_elsewhere(pids: list[int], data: Path, logs: list[str]) -> str | None:
     inside, written = {_inode(path) for path in (data, *data.rglob("*"))} - {None}, []
     for link in (link for pid in pids for link in Path(f"/proc/{pid}/fd").glob("*") if int(link.name) > 2):
         if _inode(link) in inside:
-            return None
+            continue
         with suppress(OSError):
             if link.is_file() and link.lstat().st_mode & 0o200:  # the link's mode says how it was opened
                 written.append(os.readlink(link))
@@ -243,8 +250,8 @@ class BorrowedService:
             if path := data_elsewhere(pids, self._data, [self.record["log_file"], self.record["pid_file"]]):
                 signal_server("KILL", self.state, pid)  # a graceful stop may overwrite that data
                 raise OSError(
-                    f"its server uses {path}, and nothing in {self._data}, so it was killed. Give the service and "
-                    "`data_directory` the same directory."
+                    f"its server uses {path}, which is not in {self._data}, so it was killed. Give the service and "
+                    "`data_directory` the same directory, and keep any logs in /var/log."
                 )
 
     def _run_stop_command(self) -> int:

@@ -101,6 +101,8 @@ class ClusterSpec:
     the system's hooks may be what makes them ready. Other backends ignore it."""
     probe: ClientProbe | None = None
     """Tries the client on a node's `port`, to check a guessed topology. If that is wrong, `up` raises WrongGuess."""
+    standby_probe: ClientProbe | None = None
+    """The same, for asking whether a node that does not listen stands by. It is set for every start."""
 
     def report_removed(self, leftovers: Sequence[str]) -> None:
         if leftovers:

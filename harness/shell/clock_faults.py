@@ -57,10 +57,13 @@ class _NodeClock(ABC):
     def total_s(self) -> float:
         return sum(self.offsets_s.values())
 
-    @property
-    def may_be_idle(self) -> bool:
-        """True for a node that no request of ours can make read its clock, such as a worker."""
-        return self.node.layout.supporting_ports is not None
+    async def may_be_idle(self) -> bool:
+        """Returns True if no request of ours can make the server read its clock, as with a worker or a cold standby."""
+        return self.node.layout.supporting_ports is not None or not await is_listening(self.node)
+
+    async def needs_reading(self) -> bool:
+        """Returns whether only a reading by the server can show that its clock has been restored."""
+        return not await self.may_be_idle()
 
     @abstractmethod
     async def write(self) -> None:
@@ -81,13 +84,20 @@ class _NodeClock(ABC):
 class _VdsoClock(_NodeClock):
     """A clock skewed through a private vDSO, which records both the true and the skewed time on request."""
 
+    async def needs_reading(self) -> bool:
+        return False  # any reading would be recorded, so without one the server has not seen a wrong time
+
     async def write(self) -> None:
         await self._call("set", round(self.total_s * 1e9))
 
     async def read(self) -> float | None:
         recorded = await self._call("read", RECORD_TIMEOUTS_S[0])
         for timeout_s in RECORD_TIMEOUTS_S[1:]:
-            if recorded or await self.process_state() in (GONE, STOPPED) or (self.may_be_idle and not self.total_s):
+            if (
+                recorded
+                or await self.process_state() in (GONE, STOPPED)
+                or (not self.total_s and await self.may_be_idle())
+            ):
                 break
             # An idle server may read no clock until a request wakes it.
             await wake(self.world, self.system, self.node, timeout_s=STATUS_TIMEOUT_S)
@@ -170,14 +180,14 @@ async def _shift(clock: _NodeClock, fault: str, seconds: float, prove: bool) -> 
             return details | _compare(clock, offset_s, clock.total_s)
         # Healing accepts a dead, paused, starting or idle server, since it sees the new offset once it runs.
         state = await clock.process_state()
-        if seconds or not (state in (GONE, STOPPED) or clock.may_be_idle or not await is_listening(clock.node)):
+        if seconds or (state not in (GONE, STOPPED) and await clock.needs_reading()):
             raise FaultError(f"{clock.node.name}: {await clock.explain_silence()} (process state {state})")
         return details | {"process": state}
 
 
 async def _verify_healed(clock: _NodeClock) -> Details:
     if (offset_s := await clock.read()) is None:
-        if clock.may_be_idle and not clock.offsets_s:
+        if not clock.offsets_s and not await clock.needs_reading():
             await clock.write()
             return {"set_s": 0.0}
         raise FaultError(f"{clock.node.name}: {await clock.explain_silence()}")

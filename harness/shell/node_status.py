@@ -10,6 +10,7 @@ from __future__ import annotations
 from contextlib import suppress
 from typing import Final
 
+from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
 from raftstorm.harness.errors import ControlError
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import SUPPORTING, Status, System, traits
@@ -40,12 +41,15 @@ async def node_status(world: World, system: System, node: Node, *, timeout_s: fl
 
     A supporting node is inspected from the inside. A connection would prove less, since the kernel accepts it for a
     paused server too, and many servers log every connection that does not speak their protocol."""
+    status = None
     if node.layout.supporting_ports is None:
-        return await system.status(world, node, timeout_s=timeout_s)
+        status = await system.status(world, node, timeout_s=timeout_s)
+        if status is None or status.role != COLD_STANDBY:  # to its client, that looks the same as a dead server
+            return status
     with suppress(ControlError, FaultError):
         pid = await node_pid(system, node)
-        if pid is not None and await process_state(node, pid) not in (GONE, STOPPED) and await _is_up(system, node):
-            return Status(id=node.name, role=SUPPORTING)
+        if pid is not None and await process_state(node, pid) not in (GONE, STOPPED):
+            return status or (Status(id=node.name, role=SUPPORTING) if await _is_up(system, node) else None)
     return None
 
 

@@ -108,7 +108,15 @@ class SurveyTable(msgspec.Struct):
         return plain(f"{cell.role} to {cell.called}" if cell.called else cell.role, MAX_NAME)
 
     def notes(self) -> Iterator[str]:
-        victims = dict.fromkeys(f"{c.target} of {c.role}" for c in self.cells if c.target not in ("", ALL_NODES))
+        faults: dict[str, dict[str, list[str]]] = {}
+        for cell in self.cells:
+            if cell.target not in ("", ALL_NODES):
+                faults.setdefault(cell.role, {}).setdefault(cell.target, []).append(cell.fault)
+        victims = [
+            f"{target} of {role}" + (f" ({', '.join(own)})" if len(by_target) > 1 else "")
+            for role, by_target in faults.items()
+            for target, own in by_target.items()
+        ]
         on_all = dict.fromkeys(cell.fault for cell in self.cells if cell.target == ALL_NODES)
         sentences = [f"Faults hit {', '.join(victims)}."] if victims else []
         sentences += [f"A {fault} hits all nodes of a role." for fault in on_all]

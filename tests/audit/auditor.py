@@ -17,6 +17,7 @@ from collections import Counter
 from math import inf
 
 from tests.audit.records import Records, S
+from tests.audit.witnesses import check_witnesses
 
 NUMBER = r"(\d+(?:\.\d+)?) (ms|s)\b"
 TIME = re.compile(
@@ -34,7 +35,7 @@ def audit(directory, verdict=None):
     """Returns a description of each false statement in a run's verdict."""
     run = Records(directory)
     verdict = verdict or json.loads((run.directory / "verdict.json").read_text())
-    problems = [*check_summary(verdict, run), *check_stops(verdict, run)]
+    problems = [*check_summary(verdict, run), *check_stops(verdict, run), *check_witnesses(verdict, run)]
     for anomaly in verdict.get("anomalies", ()):
         problems += [f"{anomaly['text']!r}: {problem}" for problem in check_anomaly(anomaly, run)]
     checker_texts = {" ".join(anomaly["text"].split())[:100] for anomaly in verdict.get("anomalies", ())}

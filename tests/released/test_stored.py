@@ -260,6 +260,16 @@ def test_what_failed_by_lost_tolerance_has_declared_failover(stored: Path, capsy
     assert open_search(stored).settings.options == {"failover-timeout": 0}
 
 
+@pytest.mark.heavy
+@releases_with("runs/waited")
+def test_promises_without_witnesses_are_shown_and_corrected(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:
+    assert command("report", "waited", "--results", "runs") == 0
+    assert "Writes resume while any one node" in Path("runs/waited/report.html").read_text()
+    assert command("check", "waited", "--results", "runs", "--json") != 2
+    outcomes = {each["name"]: each["outcome"] for each in last_line(capsys)["promises"]}
+    assert outcomes["register"] == "held" != outcomes["failover"]
+
+
 @pytest.mark.processes
 @releases_with("runs/.replays")
 def test_a_reproducer_counts_its_rate_and_its_earlier_replays(stored: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -196,23 +196,7 @@ def test_no_update_looks_like_a_retry_after_timeouts_or_on_other_nodes() -> None
         assert len(set(system.request_ids)) == sum(each.f == "write" for each in invocations), seed
 
 
-def test_sessions_that_follow_the_leader_keep_their_name() -> None:
-    completions = invoke(Fixed(NotLeader("ask another")), WRITE, WRITE, WRITE)
-    assert [(each.node, each.session) for each in completions] == [("n1", "c-0"), ("n2", "c-0"), ("n3", "c-0")]
-
-
-def test_a_transaction_that_only_reads_is_numbered_like_an_update() -> None:
-    system, world = Deduplicating(), VirtualWorld()
-
-    async def transact(session: Any, invocation: Invocation, min_index: int) -> Response:
-        await session.write("k", None)
-        return await session.read("k")
-
-    client = client_factory(system, make_nodes(3), transact, timeout_s=2.0)(world, 0)
-
-    async def each() -> None:
-        for options in ({}, {"timeout_s": 0.1}, {}, {"node": "n2"}, {"timeout_s": 0.1}, {}):
-            await client.invoke(Invocation(f="txn", value=[["r", "k", None]], **options))
-
-    world.run(each())
-    assert len(set(system.request_ids)) == 6
+def test_updates_that_follow_the_leader_get_a_name_for_each_node() -> None:
+    system = Fixed(NotLeader("ask another"))
+    completions = invoke(system, WRITE, WRITE, WRITE)
+    assert [(each.node, each.session) for each in completions] == [("n1", "c-0"), ("n2", "c-0-n2"), ("n3", "c-0-n3")]

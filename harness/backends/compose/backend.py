@@ -175,6 +175,7 @@ class ComposeBackend(DockerBackend):
             clocks=clock_setup(spec, "vdso"),
             on_start=spec.on_start,
             probe=spec.probe,
+            standby_probe=spec.standby_probe,
             block_outbound=self.options["block-outbound"],
         )
 

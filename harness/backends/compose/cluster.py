@@ -88,6 +88,7 @@ class ComposeCluster(DockerCluster):
         clocks: ClockSetup = NO_CLOCKS,
         on_start: StartHook | None = None,
         probe: ClientProbe | None = None,
+        standby_probe: ClientProbe | None = None,
         block_outbound: bool = False,
     ) -> None:
         declared = DeclaredPorts(traits.client_ports, traits.peer_ports)  # also applies to supporting services
@@ -102,7 +103,7 @@ class ComposeCluster(DockerCluster):
         self._traits = traits
         self._notify = notify
         self._on_start = on_start
-        self._probe = probe
+        self._probe, self._standby_probe = probe, standby_probe
         self._volumes = Volumes(
             project, service_images, self._labels, self._resource_name, traits.data_directory, faulty_disks
         )
@@ -342,6 +343,7 @@ class ComposeCluster(DockerCluster):
             jobs=self._job_timeouts_s(timeout_s),
             doubtful=possible_jobs(self._project, self._topology) if self._probe else (),
             notify=self._notify,
+            probe=self._standby_probe,
         )
         began, observer = time.monotonic(), self._observer(nodes, self._probe) if self._probe else None
         try:

@@ -12,7 +12,7 @@ from raftstorm.harness.backends.compose.container import POLL_INTERVAL_S, Servic
 from raftstorm.harness.backends.compose.service_definition import COMPLETED, HEALTHY
 from raftstorm.harness.backends.docker.cluster import SSH_PORT
 from raftstorm.harness.errors import BadInput, ServerEnded, StartFailed
-from raftstorm.harness.plugins.backend import StartHook
+from raftstorm.harness.plugins.backend import ClientProbe, ProbeResult, StartHook
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.shell.sockets import read_sockets
 
@@ -37,6 +37,7 @@ class Startup:
         jobs: Mapping[str, float],
         doubtful: Collection[str],
         notify: Callable[[str], object],
+        probe: ClientProbe | None = None,
     ) -> None:
         self.done = False
         self.still_running: set[str] = set()
@@ -44,6 +45,7 @@ class Startup:
         self._job_timeouts_s = jobs
         self._doubtful = doubtful
         self._notify = notify
+        self._probe = probe
         self._containers = containers
         self._nodes = nodes
         self._timeout_s = timeout_s
@@ -190,7 +192,14 @@ class Startup:
                     return None
                 self._schedule_health_check(name)
             return "its health check fails"
-        return await _why_not_listening(self._nodes[name]) if name in self._nodes else None
+        problem = await _why_not_listening(self._nodes[name]) if name in self._nodes else None
+        return None if problem and await self._stands_by(self._nodes[name]) else problem
+
+    async def _stands_by(self, node: Node) -> bool:
+        """A server need not listen if another one does, and the client takes that for a standby's rejection."""
+        others = (name for name, other in self._nodes.items() if other.layout.supporting_ports is None)
+        has_primary = node.layout.supporting_ports is None and any(self._ready[name].is_set() for name in others)
+        return has_primary and self._probe is not None and await self._probe(node) is ProbeResult.REJECTS
 
     async def _error(self, name: str, problem: str, stage: Literal["start", "ready"] = "start") -> StartFailed:
         tail = " / ".join((await self._containers[name].log_tail()).splitlines())

@@ -5,6 +5,7 @@ Key files are read too, so that every error is reported with its line before any
 
 from __future__ import annotations
 
+import os
 import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
@@ -262,7 +263,10 @@ def _configured_host(settings: Mapping[str, Any], folder: Path, depth: int = 0, 
     if depth > MAX_NESTING:
         raise BadInput(f"the ProxyJump settings of {path} form a loop")
     _check_entry(entry)
-    files = f"{found.get('userknownhostsfile', '')} {found.get('globalknownhostsfile', '')}".split()
+    # ssh prints the files without their quotes, so a space may separate two of them or be part of one.
+    listed = f"{found.get('userknownhostsfile', '')} {found.get('globalknownhostsfile', '')}".strip()
+    paths = re.split(r" +(?=[/~])", listed)
+    files = [each for path in paths for each in ([path] if os.path.isfile(path) else path.split())]
     host = replace(
         _resolved(entry, folder, found.get("hostkeyalias"), files),
         ssh_config=(str(path), given.address),

@@ -38,6 +38,7 @@ def host_options(path: Path, alias: str, overrides: Mapping[str, object]) -> dic
         options[name.lower()].append(value)
     tokens = {"%h": options["hostname"][0], "%r": options["user"][0], "%p": options["port"][0], "%n": alias, "%%": "%"}
     tokens |= {"%d": account.pw_dir, "%u": account.pw_name, "%i": str(account.pw_uid), "%l": socket.gethostname()}
+    tokens |= {"%k": next(iter(options.get("hostkeyalias", ())), alias), "%L": socket.gethostname().partition(".")[0]}
     for name in ("identityfile", "proxyjump"):  # ssh expands these only when it connects
         options[name] = [re.sub("%.", lambda at: tokens.get(at[0], at[0]), each) for each in options[name]]
     return options

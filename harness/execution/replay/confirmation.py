@@ -18,7 +18,7 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.formatting.plural import plural
-from raftstorm.checkers.promises import AWAY, violated_promise, were_checked
+from raftstorm.checkers.promises import AWAY, were_checked
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.backends.source_digest import digest_of
 from raftstorm.harness.errors import BadInput, CannotRun
@@ -27,6 +27,7 @@ from raftstorm.harness.run.config.loading import REPRODUCES
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.fingerprint import Fingerprint, fingerprint_of
 from raftstorm.harness.run.stored_code import IMAGES_SIGNATURE, trusted_images
+from raftstorm.old_names.promise_names import violated_promise
 from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
 from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed

@@ -13,14 +13,15 @@ from typing import Any, Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, Role, describe_roles
 from raftstorm.checkers.coverage.fault_coverage import Impossible
+from raftstorm.checkers.fault_effects import CRASHES
 from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.harness.exploring.real_search.avoidance import labels_of, labels_of_fault
-from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Steps
-from raftstorm.harness.exploring.real_search.space import SearchSpace, role_of_variant
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
+from raftstorm.harness.exploring.real_search.space import SearchSpace, effects_of_kind, role_of_variant
 from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, MAX_WRITING_S, Timing
 from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.fault_arguments import STEPS
-from raftstorm.harness.nemesis.targets import LEADER, without_leader
+from raftstorm.harness.nemesis.targets import ALL, FOLLOWERS, LEADER, MAJORITY, MINORITY, majority, without_leader
 from raftstorm.harness.plugins.fault import IN_ROLE
 
 UNLIMITED_RATE: Final = 1000.0
@@ -230,7 +231,42 @@ class RunContext:
     def allows(self, episode: Episode) -> bool:
         if self.impossible and any(map(self._cannot_work, episode.faults)):
             return False
-        return self.space.allows(episode, self.replicas) and self.avoided.isdisjoint(labels_of(episode))
+        is_allowed = self.space.allows(episode, self.replicas) and self.avoided.isdisjoint(labels_of(episode))
+        volatile = (role for role in self.roles.values() if role.nodes[0] in self.space.volatile_nodes)
+        return is_allowed and not any(self._may_crash_all(episode, role) for role in volatile)
+
+    def _may_crash_all(self, episode: Episode, role: Role) -> bool:
+        down = 0
+        for step in episode.steps:
+            if isinstance(step, Fault):
+                down += self._most_crashes(step, role)
+            elif isinstance(step, Heal):
+                down -= self._most_crashes(step.fault, role)
+            if down >= len(role.nodes):
+                return True
+        return False
+
+    def _most_crashes(self, fault: Fault, role: Role) -> int:
+        """Returns how many nodes of a role a fault may crash."""
+        size, details = len(role.nodes), fault.details or {}
+
+        def crashes(kind: str) -> bool:
+            return bool(effects_of_kind(self.space.kinds[kind]) & CRASHES)
+
+        def count(target: str) -> int:
+            name, _, scope = target.partition(IN_ROLE)
+            if name in self.roles or any(name in each.nodes for each in self.roles.values()):
+                return size if name == role.name else int(name in role.nodes)
+            if scope != role.name and (scope or not role.has(Has.CLIENTS)):
+                return 0
+            sizes = {ALL: size, "rolling": size, MAJORITY: max(majority(size), size - 1), MINORITY: (size - 1) // 2}
+            return max(1, (sizes | dict.fromkeys((FOLLOWERS, "others"), size - 1)).get(name.rpartition("-")[2], 1))
+
+        if fault.actions:  # each strike hits its target, or else one of the nodes that the first one watches
+            watched = 1 if (node := details[STEPS][0].get("node", "any")) in ("any", "absent") else min(1, count(node))
+            targets = [step.get("target", "node") for step in details[STEPS] if crashes(self.space.actions[step["do"]])]
+            return sum(watched if target == "node" else count(target) for target in targets)
+        return sum(map(count, details.get("nodes") or [fault.variant or ALL])) if crashes(fault.kind) else 0
 
     def _cannot_work(self, fault: Fault) -> bool:
         """Returns True if earlier runs have found this kind of fault impossible on all its targets."""

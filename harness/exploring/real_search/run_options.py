@@ -102,7 +102,7 @@ def choose_load(space: SearchSpace, number: int, timing: Timing, rng: Random) ->
 
 
 def choose_limits(space: SearchSpace, number: int, timing: Timing, rng: Random) -> dict[str, Any]:
-    may_crash = any(effects_of_kind(kind) & CRASHES for kind in space.kinds.values())
+    may_crash = space.is_durable and any(effects_of_kind(kind) & CRASHES for kind in space.kinds.values())
     return {
         "call-timeout": _call_timeout_s(timing, _in_turn(TIMEOUT_FACTORS, number)),
         "ops-per-key": _in_turn(OPS_PER_KEY, number),

@@ -15,6 +15,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
+from raftstorm.checkers.promises import DURABILITY
 from raftstorm.harness import plugins
 from raftstorm.harness.backends.selection import AUTO, load_backend
 from raftstorm.harness.errors import BadInput, RaftstormError
@@ -33,6 +34,7 @@ from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.config.plugin_selection import ALL, NONE, resolve_workloads
+from raftstorm.harness.run.config.stated_promises import volatile_roles, withdrawals
 from raftstorm.harness.run.config.validation import BACKEND_OPTIONS
 from raftstorm.results.analysis.expected_patterns import split_pattern
 
@@ -84,6 +86,14 @@ class SearchSpace:
     @property
     def has_faulty_disks(self) -> bool:
         return "power" in self.actions and self.plan.faulty_disks
+
+    @cached_property
+    def is_durable(self) -> bool:
+        return DURABILITY not in withdrawals(self.plan)
+
+    @cached_property
+    def volatile_nodes(self) -> set[str]:
+        return set[str]().union(*volatile_roles(self.plan))
 
     @cached_property
     def own_kinds(self) -> set[str]:
@@ -219,7 +229,8 @@ def _choose_faults(options: Mapping[str, Any], plan: Plan) -> tuple[Plan, dict[s
     excluded: Effects = frozenset()
     if list(options.get("nemesis", [ALL])) == [ALL]:
         # By default, the search injects only what the system claims to survive.
-        excluded = DATA_LOSS if traits(plan.system).durable else DATA_LOSS | CRASHES
+        may_crash = traits(plan.system).durable and (DURABILITY not in withdrawals(plan) or volatile_roles(plan))
+        excluded = DATA_LOSS if may_crash else DATA_LOSS | CRASHES
         plan, _ = prepare_plan({**options, "nemesis": _default_faults(plan, excluded) or [NONE]})
     kinds = {name: without_effects(kind, excluded) for name, kind in plan.kinds.items() if not is_triggered(kind)}
     return plan, {name: kind for name, kind in kinds.items() if kind is not None}

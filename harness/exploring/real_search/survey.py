@@ -66,7 +66,7 @@ def _plain_rows(context: RunContext) -> Iterator[Row]:
         target, victim = "", place if context.space.roles else "the server"
         if role.has(Has.SEVERAL_NODES):
             one = THE_LEADER if role.has(Has.LEADER) else ONE_NODE
-            target = ALL_NODES if plain.hits_all else one
+            target = ALL_NODES if plain.hits_all and context.space.is_durable else one
             victim = f"{target} of {place}" if context.space.roles else target
         cell = Cell(place, plain.column, f"{plain.verb} {victim}", target=target)
         yield Row(FAMILY, cell.episode, partial(_plain_steps, plain.kind, target), role=role, cell=cell)

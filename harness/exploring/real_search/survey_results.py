@@ -25,6 +25,7 @@ class _Attempt(NamedTuple):
     run: Outcome
     position: int
     played: Played
+    target: str
 
     @property
     def has_failed(self) -> bool:
@@ -44,10 +45,14 @@ class SurveyResults:
             for position, played in enumerate(reach.episodes):
                 for cell in reach.cells:
                     if cell.episode == played.name:
-                        self._attempts[cell.key].append(_Attempt(run, position, played))
+                        self._attempts[cell.key].append(_Attempt(run, position, played, cell.target))
+
+    def _attempts_on(self, cell: Cell, target: str) -> list[_Attempt]:
+        """A run that knew of no leader has hit any node, which says nothing about the leader."""
+        return [attempt for attempt in self._attempts[cell.key] if attempt.target == target]
 
     def is_pending(self, cell: Cell) -> bool:
-        attempts = self._attempts[cell.key]
+        attempts = self._attempts_on(cell, cell.target)
         has_result = any(attempt.played.outage or attempt.has_failed for attempt in attempts)
         return cell.is_required and not has_result and len(attempts) < MAX_ATTEMPTS
 
@@ -80,8 +85,10 @@ class SurveyResults:
         return ceil(episodes * fmean(lengths_s or [USUAL_EPISODE_S]) + overhead_s)
 
     def _result(self, cell: Cell, bugs: Mapping[int, Bug]) -> CellResult:
-        attempts = self._attempts[cell.key]
-        result = CellResult(cell.role, cell.called, cell.column, cell.target, tried=bool(attempts))
+        attempts = self._attempts_on(cell, cell.target) or self._attempts[cell.key]
+        result = CellResult(
+            cell.role, cell.called, cell.column, attempts[0].target if attempts else cell.target, tried=bool(attempts)
+        )
         result.failures = list(_failures_after(attempts, bugs))
         result.is_expected = not result.failures and any(
             attempt.has_failed and attempt.run.expected for attempt in attempts

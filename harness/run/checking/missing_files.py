@@ -199,6 +199,7 @@ def check_completeness(
         return None
     return Result(
         checker="evidence",
+        promises=(),
         verdict=Verdict.UNKNOWN,
         reason="; ".join(gaps),
         details={"missing": gaps},

@@ -32,7 +32,7 @@ from raftstorm.checkers.events import FINAL_RESTART, Event
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
 from raftstorm.checkers.invariants.final_recovery import track_silences
-from raftstorm.checkers.promises import ACCEPTED_WORK
+from raftstorm.checkers.promises import ACCEPTED_WORK, REPLICATION
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.run.driver.coordinator import FINAL_READS
 from raftstorm.harness.run.driver.final_restart import READS_PHASE
@@ -125,6 +125,7 @@ class ProgressCheck:
         latencies_ns = [seen - accepted for accepted, seen in self._backlog.latencies_ns]
         details = {"promise": GUARANTEE, "visible_latency": quantiles(latencies_ns) if latencies_ns else None}
         result = Result(checker=PROGRESS, verdict=Verdict.VALID, operations=len(latencies_ns), details=details)
+        result.promises = ACCEPTED_WORK, REPLICATION
         if not anomalies:
             result.details["warnings"] = [*self._warnings()]
             if reason := self._unfinished_work():
@@ -222,7 +223,10 @@ class ProgressCheck:
 def _anomaly(pause: Pause, text: str) -> Anomaly:
     details = {"time": pause.advanced.earliest, "until": pause.until_ns, "waiting": pause.waiting}
     node = {} if pause.node is None else {"node": pause.node}
-    return Anomaly(kind=STALLED, text=text, operations=sorted(pause.operations), details=details | node)
+    promise = REPLICATION if node else ACCEPTED_WORK
+    return Anomaly(
+        kind=STALLED, text=text, operations=sorted(pause.operations), details=details | node, promise=promise
+    )
 
 
 class _WorkLimit(NamedTuple):

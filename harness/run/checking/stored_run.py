@@ -17,6 +17,7 @@ import msgspec
 
 from raftstorm.checkers import runner
 from raftstorm.checkers.checker import Checker, Recording
+from raftstorm.checkers.cluster.progress import ReplicaLag
 from raftstorm.checkers.cluster.silences import NO_RECOVERY
 from raftstorm.checkers.cluster.version_changes import describe_changes, version_changes
 from raftstorm.checkers.coverage.evidence import assess_run
@@ -32,7 +33,7 @@ from raftstorm.checkers.invariants.final_recovery import (
     excuse_slow_recovery,
     without_endless_recoveries,
 )
-from raftstorm.checkers.promises import ONLY_AFTER_RESTART
+from raftstorm.checkers.promises import DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
@@ -162,18 +163,18 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     failed_disk = accident.disk_of if accident else None
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))
-    results = _only_promised(results, metadata)
     if real_run is not None:
         results = _with_recovery(results, trusted, real_run, progress, stored.experiment.longest_recovery)
+    results = [
+        without_withdrawn(result, metadata.recovery.withdrawn if metadata.recovery else ()) for result in results
+    ]
+    if real_run is not None:
+        results = _without_consequences([*map(excuse_slow_recovery, results)] if real_run.overloaded else results)
 
     ended_early = incomplete_run_results(metadata.trouble, metadata.interrupted)
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return (results if missing_files is None else [*results, missing_files]), progress
-
-
-def _only_promised(results: Sequence[Result], metadata: RunMetadata) -> list[Result]:
-    return [without_withdrawn(result, metadata.recovery.withdrawn if metadata.recovery else ()) for result in results]
 
 
 def _mark_lost_in_restart(
@@ -185,7 +186,7 @@ def _mark_lost_in_restart(
     if restart is None:
         return
     for name in experiment.workload:
-        found = [each for result in results if result.checker.startswith(f"{name}: ") for each in result.anomalies]
+        found = [each for result in results if result.promises == (own_promise(name),) for each in result.anomalies]
         if not found or any(max(each.operations, default=restart) < restart for each in found):
             continue
         before = replace(recording, history=replace(history, events=[e for e in history.events if e.index < restart]))
@@ -194,7 +195,7 @@ def _mark_lost_in_restart(
         keys = {None, *(op.key for op in before.history.operations)}
         for anomaly in () if any(result.anomalies for result in earlier) else found:
             if anomaly.key in keys:
-                anomaly.details = anomaly.details | {ONLY_AFTER_RESTART: True}
+                anomaly.promise, anomaly.details = DURABILITY, anomaly.details | {"only_after_restart": True}
 
 
 def _with_recovery(
@@ -205,23 +206,28 @@ def _with_recovery(
     max_recovery_s: float | None,
 ) -> list[Result]:
     """Adds the checks that the nodes served, and that work advanced, once the faults had ended."""
-    if outline.overloaded:
-        results = [excuse_slow_recovery(result) for result in results]
-    crashed = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
-    unrecovered = check_final_recovery(recording, outline, max_recovery_s, crashed)
-    # A store that drops its writes fails every comparison too. That is no second failure.
-    only_mismatches = unrecovered and {each.details.get("error") for each in unrecovered.anomalies} == {"mismatch"}
-    kinds = {each.kind for result in results for each in result.anomalies}
-    drops_writes = kinds & {*KINDS_BY_HARM[LOST], *KINDS_BY_HARM[STALE], "not-linearizable", "not-converged"}
-    if unrecovered and not (only_mismatches and drops_writes):
-        if any(anomaly.kind == NO_RECOVERY for anomaly in unrecovered.anomalies):
-            results = [without_endless_recoveries(result) for result in results]
-        results = [*results, without_withdrawn(unrecovered, outline.withdrawn)]
+    exited = {each.details["node"] for result in results if result.checker == EXITS for each in result.anomalies}
+    crashed = {node for node in exited if is_promised(outline.withdrawn, NO_CRASHES, node)}
+    if unrecovered := check_final_recovery(recording, outline, max_recovery_s, crashed):
+        results = [*results, unrecovered]
     of_progress = progress.result(has_crashed=bool(crashed)) if progress else None
     if of_progress is None:
         return results
     # An unknown result comes first, because it says why the checkers of the workloads could not decide.
     return [of_progress, *results] if of_progress.verdict is Verdict.UNKNOWN else [*results, of_progress]
+
+
+def _without_consequences(results: list[Result]) -> list[Result]:
+    """A store that drops its writes fails every comparison too, and a missing recovery is also a slow one."""
+    kinds = {each.kind for result in results for each in result.anomalies}
+    if kinds & {*KINDS_BY_HARM[LOST], *KINDS_BY_HARM[STALE], "not-linearizable", "not-converged"}:
+        results = [
+            result
+            for result in results
+            if {each.details.get("error") == "mismatch" for each in result.anomalies} != {True}
+        ]
+    is_unrecovered = any(each.kind == NO_RECOVERY for result in results for each in result.anomalies)
+    return [*map(without_endless_recoveries, results)] if is_unrecovered else results
 
 
 def _build_verdict(
@@ -241,7 +247,7 @@ def _build_verdict(
         workloads=experiment.workload,
         has_availability_limit=(experiment.least_served, experiment.longest_gap) != (None, None),
         max_recovery_s=experiment.longest_recovery,
-        why_replicas_unchecked=progress.lag.why_unchecked if progress else "",
+        lag=progress.lag if progress else ReplicaLag(0),
     ).records()
     return verdict_object(results, stored.recording.history, experiment.fault_kinds, findings, promises) | {
         "run": encodable(str(stored.folder.path)),
@@ -347,7 +353,7 @@ def incomplete_run_results(harness_error: str | None, interrupted: Interrupted |
     interruption."""
     reasons = filter(None, [harness_error, interrupted_text(msgspec.to_builtins(interrupted))])
     reason = "; ".join(reasons)
-    return [Result(checker="run", verdict=Verdict.UNKNOWN, reason=reason)] if reason else []
+    return [Result(checker="run", verdict=Verdict.UNKNOWN, reason=reason, promises=())] if reason else []
 
 
 # The options of a stored run
@@ -419,6 +425,7 @@ def run_checkers(
             min_share=None if experiment.least_served is None else experiment.least_served / 100,
             longest_gap_s=experiment.longest_gap,
             max_recovery_s=experiment.longest_recovery,
+            load_s=experiment.time_limit,
         ),
         *(each for each in plugins.contributed(system, "checker") if each.name not in experiment.checker),
         *own_checkers(experiment),
@@ -453,8 +460,10 @@ def simulation_result(simulation: Mapping[str, Any]) -> Result:
         operations=simulation.get("steps", 0),
         details={
             "promise": "Raft's safety properties and supporting invariants hold at every step, and without faults "
-            "there is progress."
+            "there is progress.",
+            "unit": "simulated step",
         },
+        promises=(RAFT_INVARIANTS,),
     )
 
 
@@ -473,7 +482,7 @@ def check_workload(workload: Workload, options: WorkloadOptions, recording: Reco
     of_workload = replace(recording, history=filter_history(recording.history, workload.owns))
     results = runner.run_checkers(workload.checkers(options), of_workload, budget, time.monotonic)
     for result in results:
-        result.checker = f"{workload.name}: {result.checker}"
+        result.checker, result.promises = f"{workload.name}: {result.checker}", (own_promise(workload.name),)
     return results
 
 

@@ -11,7 +11,7 @@ from raftstorm.checkers.coverage.fault_coverage import coverage
 from raftstorm.checkers.coverage.gaps import CoverageNote, warnings_of
 from raftstorm.checkers.coverage.stats import counts, latencies
 from raftstorm.checkers.history import History
-from raftstorm.checkers.promises import PromiseRecord, verdict_of, violated_promise
+from raftstorm.checkers.promises import PromiseRecord, promise_of, verdict_of
 from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict, merge
 
 
@@ -52,8 +52,7 @@ def verdict_object(
 def serialize_anomalies(results: Iterable[Result]) -> list[dict[str, Any]]:
     """Returns all anomalies as JSON objects, each with the names of its checker and its promise."""
     return [
-        msgspec.to_builtins(anomaly)
-        | {"checker": result.checker, "promise": violated_promise(result.checker, anomaly.kind, anomaly.details)}
+        msgspec.to_builtins(anomaly) | {"checker": result.checker, "promise": promise_of(anomaly, result)}
         for result in results
         for anomaly in result.anomalies
     ]

@@ -217,7 +217,10 @@ def _resolve(experiment: Experiment, backend: Backend) -> Plan:
         swarm = backend.simulated and list(experiment.nemesis) in ([ALL], [USUAL]) and script is None
 
     if script is None:
-        faults = _with_upgrade(resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm), experiment)
+        faults = _with_upgrade(
+            resolve_faults(experiment.nemesis, backend, limitations, swarm=swarm, not_promised=experiment.not_promised),
+            experiment,
+        )
         check_faults(kind_names(faults), experiment, backend, limitations)
         check_focus(experiment, kind_names(faults))
         check_schedule_length(msgspec.structs.replace(experiment, nemesis=faults))

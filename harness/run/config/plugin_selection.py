@@ -6,14 +6,15 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Final, cast
 
-from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.fault_effects import CRASHES, Effect, Effects
+from raftstorm.checkers.promises import DURABILITY
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import load_kinds
 from raftstorm.harness.nemesis.trigger import is_triggered
 from raftstorm.harness.plugins.backend import Backend
 from raftstorm.harness.plugins.client import READ_MODES
-from raftstorm.harness.plugins.fault import any_declares, is_opt_in, kind_names
+from raftstorm.harness.plugins.fault import declared_by, is_opt_in, kind_names
 from raftstorm.harness.plugins.session import included_in_all, supported_workloads
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.system_loader import is_location
@@ -83,8 +84,22 @@ def resolve_workloads(requested: Sequence[str], system: System) -> tuple[str, ..
     return tuple(requested)
 
 
+def _unsurvivable(backend: Backend, not_promised: Collection[str], *, is_usual: bool) -> Effects:
+    declared = traits(backend.system)
+    if not backend.simulated and (not declared.durable or DURABILITY in (*declared.not_promised, *not_promised)):
+        roles = [node.role for node in backend.topology()]
+        if len(set(roles)) == len(roles):
+            return CRASHES
+    return frozenset({Effect.STOPS_PROCESS} if is_usual and not declared.durable else ())
+
+
 def resolve_faults(
-    requested: Sequence[str], backend: Backend, unavailable: Collection[str], *, swarm: bool = False
+    requested: Sequence[str],
+    backend: Backend,
+    unavailable: Collection[str],
+    *,
+    swarm: bool = False,
+    not_promised: Collection[str] = (),
 ) -> tuple[str, ...]:
     """Returns the names of fault kinds, some with a role, as in "kill@etcd". Raises BadInput for an unknown one.
 
@@ -92,6 +107,7 @@ def resolve_faults(
     It includes triggers only in a swarm.
     "usual" selects `DEFAULT_FAULTS` and the system's own kinds, or all kinds in the simulator, where each run picks its
     own subset. It leaves out kills on a system that is not `durable`.
+    Both leave out crashes if durability is not promised, and no node has a replica.
     """
     known = plugins.names("fault")
     keywords = (ALL, USUAL, NONE)
@@ -110,8 +126,8 @@ def resolve_faults(
         kinds = load_kinds(
             sorted([*DEFAULT_FAULTS, *own]) if list(requested) == [USUAL] and not backend.simulated else known
         )
-        if list(requested) == [USUAL] and not traits(backend.system).durable:
-            kinds = {name: kind for name, kind in kinds.items() if not any_declares([kind], Effect.STOPS_PROCESS)}
+        excluded = _unsurvivable(backend, not_promised, is_usual=list(requested) == [USUAL])
+        kinds = {name: kind for name, kind in kinds.items() if excluded.isdisjoint(declared_by(kind) or ())}
         return tuple(
             name
             for name, kind in kinds.items()

@@ -14,11 +14,12 @@ from raftstorm.checkers.promises import (
     NODE_RECOVERY,
     REPLICATION,
     is_promised,
-    promises_of,
+    own_promise,
 )
 from raftstorm.checkers.servers import assertions
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.fault import IN_ROLE
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.run.config.plan import Plan
 
@@ -41,13 +42,15 @@ def withdrawals(plan: Plan) -> dict[str, str]:
     declared, found = traits(plan.system), {}
     if not declared.durable and not plan.experiment.final_restart:
         found[DURABILITY] = "durable = False"
-    if source := assistance(plan.system):
+    has_option = bool(plan.experiment.failover_timeout)  # it overrides the class, and what we derive
+    if not (has_option or declared.failover_timeout_s) and (source := assistance(plan.system)):
         found[FAILOVER] = source
     sizes = Counter(node.role for node in plan.topology)
     for node in plan.topology:
-        if declared.needs_majority and sizes[node.role] == 2:
+        if declared.needs_majority and sizes[node.role] == 2 and not has_option:
             found[f"{FAILOVER}@{node.name}"] = "one of two is no majority"
-    for source, entries in (("not_promised", declared.not_promised), ("--not-promised", plan.experiment.not_promised)):
+    of_class = [entry for entry in declared.not_promised if not (has_option and entry == FAILOVER)]
+    for source, entries in (("not_promised", of_class), ("--not-promised", plan.experiment.not_promised)):
         found |= {each: source for entry in entries for each in _expand(entry, plan)}
     return found
 
@@ -59,6 +62,18 @@ def assistance(system: System) -> str:
     return "expected_exit_codes" if traits(system).expected_exit_codes else ""
 
 
+def volatile_roles(plan: Plan) -> list[set[str]]:
+    """If durability is withdrawn, returns the nodes of each role, which we then do not choose to crash all at once.
+
+    A role of one node is left out if the user has asked for crashes that can hit nothing else."""
+    if plan.backend.simulated or DURABILITY not in withdrawals(plan):
+        return []
+    roles = {each.role: {node.name for node in plan.topology if node.role == each.role} for each in plan.topology}
+    named = {entry.partition(IN_ROLE)[2] for entry in plan.experiment.nemesis}
+    has_replicas = len(roles) < len(plan.node_names)
+    return [nodes for role, nodes in roles.items() if len(nodes) > 1 or (has_replicas and role not in named)]
+
+
 def unawaited_nodes(plan: Plan) -> set[str]:
     """Returns the nodes that need not catch up with the others."""
     withdrawn, needed = withdrawals(plan), (NODE_RECOVERY, REPLICATION, CONVERGENCE)
@@ -67,8 +82,11 @@ def unawaited_nodes(plan: Plan) -> set[str]:
 
 def _expand(entry: str, plan: Plan) -> Iterator[str]:
     name, has_scope, scope = entry.partition("@")
-    checkers = [*(each.name for each in plan.system.checkers()), *plugins.names("checker"), assertions.NAME]
-    names = [*CATALOGUE, *plugins.names("workload"), *(each for checker in checkers for each in promises_of(checker))]
+    own = [each.name for each in plan.system.checkers() if not hasattr(each, "judges")]
+    names = [
+        *CATALOGUE,
+        *map(own_promise, [*plugins.names("workload"), *own, *plugins.names("checker"), assertions.NAME]),
+    ]
     if name not in names:
         raise plugins.unknown("promise", name, list(dict.fromkeys(names)))
     if not has_scope:

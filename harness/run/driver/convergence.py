@@ -101,7 +101,7 @@ class Convergence:
         began_ns = self._world.now()
         needed = {read.key: READS_IN_A_ROW for own in reads.values() for read in own if read.read}
         right = Counter[Key]()
-        self._right_results.clear()
+        self._right_results = {key: result for key, result in self._right_results.items() if key not in needed}
         while needed:
             round_ns = self._world.now()
             await self._read_round(reads, needed)
@@ -182,6 +182,9 @@ class Convergence:
     def _is_correct(self, key: Key) -> bool:
         from raftstorm.harness.run.driver.converged_values import has_converged  # numpy is slow to import
 
-        if not self._is_promised:  # only waiting tells whether an element that no node has shown is lost
-            return key not in self._waiting_keys()
+        if not self._is_promised:  # only waiting tells whether an update that no node has shown is lost
+            for read in self._results(key):  # the backlog follows the elements of a set
+                if isinstance(read.value, list | tuple) or has_converged(self._updates[key], [read]):
+                    self._right_results[key] = comparable(read.value)
+            return key in self._right_results and key not in self._waiting_keys()
         return has_converged(self._updates[key], self._results(key))

@@ -43,7 +43,7 @@ from raftstorm.harness.plugins.node.capabilities import Capabilities
 from raftstorm.harness.plugins.system import PreparesFinalReads, ReportsState, System, traits
 from raftstorm.harness.run.config.load_shapes import BURSTS, burst_schedule
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.run.config.stated_promises import unawaited_nodes
+from raftstorm.harness.run.config.stated_promises import unawaited_nodes, volatile_roles
 from raftstorm.harness.run.driver import final_restart
 from raftstorm.harness.run.driver.conditions import ConditionalSchedule
 from raftstorm.harness.run.driver.convergence import convergent_mode
@@ -233,6 +233,7 @@ class Coordinator:
             self._plan.topology,
             self._monitor.leadership,
             simulated=self._plan.backend.simulated,
+            volatile_roles=volatile_roles(self._plan),
         )
 
     def _create_interpreter(self) -> Interpreter:
@@ -310,6 +311,7 @@ class Coordinator:
         watchers = [] if self.steering is None else [self._world.spawn(self.steering.watch(), name="steering")]
         if self._real is not None:
             watchers.append(self._world.spawn(self._real.progress.watch(), name="backlog"))
+            watchers.append(self._world.spawn(self._real.recovery.watch_failover(), name="failover"))
         try:
             await self._run_phases(before_restart)
         finally:
@@ -615,6 +617,8 @@ class Coordinator:
         return NOT_RECOVERED if self._exceeds_recovery_limit() else None
 
     async def _restart_all_nodes(self) -> None:
+        if self._real is not None:
+            await self._real.recovery.fill_queues()
         statuses = [status for status in self._monitor.view().values() if status is not None]
         if hasattr(self._system, "client"):  # without terms, its position may be an offset that a restart resets
             statuses = [status for status in statuses if status.term]

@@ -48,7 +48,7 @@ def durability_notice(plan: Plan) -> str | None:
         return None
     flags = {} if _tests_durability(plan) else {"kills": "kill to --nemesis"}
     flags |= {"a final restart": "--final-restart"} if plan.experiment.final_restart is None else {}
-    reason = f"{plan.system.name} nodes usually have no disk. If yours do, add {' and '.join(flags.values())}."
+    reason = f"{plan.system.name} is not durable. If your nodes do keep their data, add {' and '.join(flags.values())}."
     return f"without {' or '.join(flags)}: {reason}" if flags else None
 
 

@@ -25,7 +25,7 @@ from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source,
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.generator.timing import TimeLimit
 from raftstorm.harness.run.driver.recorder import Recorder
-from raftstorm.harness.world import Future, World
+from raftstorm.harness.world import Future, Task, World
 
 Log = Callable[[str, BaseException | None], None]
 """Writes a line to the harness's log, with the exception that was raised."""
@@ -81,6 +81,7 @@ class Interpreter:
         self._keys: dict[str, None] = {}
         self._interjected: set[int | str] = set()
         """The processes whose current operation is not the generator's."""
+        self._tasks: list[Task[None]] = []
         self._running = False
         self._begun = False
         self._stopping = False
@@ -117,13 +118,13 @@ class Interpreter:
         generator's own exception."""
         assert not self._running, "the interpreter is already running"
         self._running, self._begun, self._generator = True, True, lift(source)
-        tasks = [self._world.spawn(thread.serve(), name=f"thread-{thread.number}") for thread in self._threads]
+        self._tasks = [thread.start() for thread in self._threads]
         try:
             await self._issue_all()
             await self._drain()
         finally:
             self._running, self._stopping = False, False
-            for task in tasks:
+            for task in self._tasks:
                 task.cancel()
 
     async def resume(self, seconds: float) -> None:
@@ -160,14 +161,26 @@ class Interpreter:
         self._interjected.add(invocation.process)
         self._issue(invocation, self._context())
 
-    async def replace_process(self, process: int) -> None:
+    async def replace_process(self, process: int, step: int | None = None) -> None:
         """Gives the thread of a free process a new one."""
         thread = self._threads[process % self.concurrency]
         self._free &= ~(1 << thread.number)
         try:
-            await thread.retire()
+            await thread.retire(step)
         finally:
             self.freed(thread.number)
+
+    async def interrupt(self, process: int) -> int | None:
+        """Abandons any operation of a process. Returns its free successor, or None if there cannot be one just now."""
+        thread = self._threads[process % self.concurrency]
+        only = range(thread.number, thread.number + 1)
+        if self.free_processes(only):
+            await self.replace_process(process, self.successor_step)
+        elif thread.is_calling and self._running and not self._stopping:
+            self._tasks[thread.number].cancel()
+            self._tasks[thread.number] = thread.start()
+            await thread.abandon("its process was needed for a new request")
+        return next(iter(self.free_processes(only)), None)
 
     async def replace_processes(self) -> None:
         """Gives every thread a new process, and thus a new client. Call it between two runs."""
@@ -342,6 +355,13 @@ class _Thread:
     def has_old_timeout(self) -> bool:
         return self._timeout_s != self._interpreter.extended_timeout_s
 
+    @property
+    def is_calling(self) -> bool:
+        return self._invocation is not None and not self._submitted.done()
+
+    def start(self) -> Task[None]:
+        return self._world.spawn(self.serve(), name=f"thread-{self.number}")
+
     def submit(self, invocation: Invocation) -> None:
         self._invocation = invocation
         self._submitted.set_result(None)
@@ -357,13 +377,15 @@ class _Thread:
         except Exception as error:  # client exceptions are caught in _call
             self._interpreter.failed(error)
 
-    async def abandon(self) -> None:
+    async def abandon(self, why: str = "") -> None:
         """Gives up on the operation in flight, or on a client that is slow to close."""
         if self._invocation is None:
             self._interpreter.freed(self.number)
             return
         completion = Completion(
-            type=outcome_without_response(self._invocation), error="abandoned: in flight when the run ended"
+            type=outcome_without_response(self._invocation),
+            error=f"abandoned: {why or 'in flight when the run ended'}",
+            node=self._invocation.node if why else None,
         )
         await self._complete(self._invocation, completion, retire=True)
 

@@ -142,6 +142,29 @@ class Probes:
             route.process = usable[0]
         return bool(usable)
 
+    async def send_fresh_write(self, route: Route) -> bool:
+        """Sends a write on a new connection, even if every process is waiting. Returns False to be called again."""
+        threads = self._mix.threads(route.workload)
+        free = self._interpreter.free_processes(threads)
+
+        def cost(process: int) -> tuple[bool, bool, bool]:
+            is_foreign = self._nodes[process % len(self._nodes)] != route.node
+            return (
+                process not in self._in_flight,
+                is_foreign,
+                process in free,
+            )  # one that waits is of no use to the load
+
+        processes = [int(self._interpreter.processes[thread]) for thread in threads]
+        usable = [process for process in processes if self._in_flight.get(process, route) is route]
+        for candidate in sorted(usable, key=cost):
+            if (process := await self._interpreter.interrupt(candidate)) is not None:
+                route.process = process
+                self.use_new_keys(route)
+                self.send_new(route, lambda kind: not kind.shows_data and kind.name not in ("cas", "delete"))
+                return True
+        return False
+
     def send(self, route: Route, services: Sequence[Service], *, only_reads: bool) -> None:
         """Probes one of the services. The first and the last each get a third of the turns, however many there are."""
         turns = (0, -1, route.sent // 3 % len(services))

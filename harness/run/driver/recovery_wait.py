@@ -19,7 +19,7 @@ from raftstorm.checkers.cluster.silences import (
     Silence,
     Silences,
 )
-from raftstorm.checkers.events import Event
+from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.promises import NODE_RECOVERY, RECOVERY
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins import generator as gen
@@ -123,7 +123,7 @@ class RecoveryWait:
         self._probes = Probes(plan, world, recorder, interpreter, mix)
         self._tried: set[Service] = set()
         """Each kind of operation that was sent through each node before the faults."""
-        self._has_client_bug = False
+        self._has_client_bug = self._is_load_paused = False
         self._polled_ns: dict[str, int] = {}
         self._observe_polls()
         recorder.subscribe(self._observe)
@@ -195,6 +195,34 @@ class RecoveryWait:
 
         await self._probes.in_rounds(probe, 2 * (seconds + SHORT_TIMEOUTS_S))
         return loss.stopped_s < seconds
+
+    async def watch_failover(self) -> None:
+        """Sends new writes through the other nodes as the loss of one reaches its limit, since the load may be waiting.
+
+        The first, a little earlier, let a system show that it was in time."""
+        tolerance, sent_ns = self.silences.tolerance, dict[int, int]()
+        while self._terms.probed and tolerance.limit_s < inf:
+            await self._world.sleep(min(0.1, tolerance.limit_s / 10))
+            loss, now_ns = tolerance.current, self._world.now()
+            if loss is None or loss.stopped_s >= tolerance.limit_s or self._is_load_paused:
+                continue
+            early_ns, limit_ns = (loss.since_ns + share * tolerance.limit_s * NS for share in (0.75, 1))
+            if now_ns < early_ns or self.silences.failover_excuse:
+                continue
+            if now_ns > limit_ns:
+                await self._interpreter.extend_timeout(FINAL_CALL_TIMEOUT_S)
+            due_ns = max(limit_ns, now_ns - (FINAL_CALL_TIMEOUT_S + MARGIN_S) * NS) if now_ns > limit_ns else early_ns
+            for number, route in enumerate(self._probes.routes):
+                is_due = route.generator and route.node != loss.node and sent_ns.get(number, 0) < due_ns
+                if is_due and await self._probes.send_fresh_write(route):
+                    sent_ns[number] = now_ns
+
+    async def fill_queues(self) -> None:
+        """Gives the final restart some messages to lose, since the final reads have emptied every queue."""
+        now_ns = self._world.now()
+        if enqueues := [each for each in self._unproven(now_ns) if each.kind and each.kind.name == "enqueue"]:
+            self._probes.use_new_keys()
+            await self.without_load(lambda: self._wait(enqueues, now_ns, SHORT_TIMEOUTS_S))
 
     async def until_readable(self, timeout_s: float = inf) -> bool:
         """Waits until each kind of read works, without updating anything. Returns False if some do not."""
@@ -360,5 +388,7 @@ class RecoveryWait:
     def _observe(self, event: Event) -> None:
         self._observe_polls()  # what a response shows depends on the role of its node
         self.silences.observe(event)
+        if (event.process, event.f, event.fault) == (NEMESIS, LOAD, None):
+            self._is_load_paused = event.value["per_second"] == 0
         if event.probe and error_code(event.error) == CLIENT_BUG:  # waiting cannot cure that
             self._has_client_bug = True

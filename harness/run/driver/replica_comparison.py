@@ -12,6 +12,7 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.promises import CONVERGENCE
 from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import ReplicaSummary, ReportsState
@@ -58,7 +59,11 @@ def compare_states(states: States) -> Result:
         anomalies=anomalies,
         reason="; ".join(gaps) if verdict is Verdict.UNKNOWN else None,
         operations=len(parts),
-        details={"promise": "Members that have applied the same entries have the same state."},
+        details={
+            "promise": "Members that have applied the same entries have the same state.",
+            "members": sorted(states),
+        },
+        promises=(CONVERGENCE,),
     )
 
 

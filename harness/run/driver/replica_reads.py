@@ -59,7 +59,8 @@ async def compare_replicas(
         differing = [key for key in due if len(values[key].groups()) > 1]
         if waited_s >= limit_s or not (differing or errors):
             examples = {key: values[key] for key in differing[:MAX_STORED_KEYS]}
-            return ReplicaReads(len(compared), len(differing), examples, errors, waited_s, limit_s)
+            agreed = [(key, values[key]) for key in due if len(values[key].by_node) > 1 and key not in differing]
+            return ReplicaReads(len(compared), len(differing), examples, errors, waited_s, limit_s, dict(agreed[:1]))
         if not errors:
             due = {key: due[key] for key in differing}
         await world.sleep(ROUND_PAUSE_S)

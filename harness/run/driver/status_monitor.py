@@ -12,6 +12,7 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import PluginError
 from raftstorm.harness.nemesis.leadership import Leadership
@@ -147,7 +148,9 @@ class Monitor:
                 return f"in the group {name}, {reason}"
         if groups or self.leadership.several_leaders:  # the indexes of different groups cannot be compared
             return None
-        return _disagreement({name: status for name, status in known.items() if status.role != SUPPORTING}, at_least)
+        return _disagreement(
+            {name: status for name, status in known.items() if status.role not in (SUPPORTING, COLD_STANDBY)}, at_least
+        )
 
     async def wait_for_polls(self, waiting_since_ns: int) -> None:
         """Pauses a loop that waits for a status. A short wait would mostly consist of the usual interval, so polls are

@@ -117,6 +117,10 @@ class ClientSession:
         """The client that made the last call. An error closes its connection."""
 
     @property
+    def is_connected(self) -> bool:
+        return self._connection is not None and self._connection.connected
+
+    @property
     def redirected_to(self) -> tuple[str, int] | None:
         """The address that the last call resolved. Several addresses mean discovery, which reveals no target."""
         resolved = getattr(self._last_caller, "_resolved", ())

@@ -9,9 +9,10 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.node_timelines import COLD_STANDBY
 from raftstorm.harness.plugins.declarations import declared_operations
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import PROBE_KEY, READY, Definite, Indefinite, Status
+from raftstorm.harness.plugins.system import PROBE_KEY, READY, Definite, Indefinite, NotLeader, Status
 from raftstorm.harness.systems.base_system import try_operation, unavailable
 from raftstorm.harness.systems.custom.operations import BadResult
 from raftstorm.harness.systems.custom.session import ClientErrors, ClientSession, NotConnected
@@ -69,6 +70,8 @@ class StatusPoller:
                 status = Status(id=self._node.name, role=READY)
         except (Definite, Indefinite) as error:
             self._failure = self._errors.describe(error.__cause__) if error.__cause__ else str(error)
+            if isinstance(error, NotLeader) and not self._session.is_connected:
+                return Status(id=self._node.name, role=COLD_STANDBY, detail=self._failure)
             if isinstance(error, Definite) and not has_status and not isinstance(error, NotConnected):
                 # Healthy followers of some systems reject every operation.
                 return Status(id=self._node.name, role="rejecting", detail=self._failure)

@@ -55,7 +55,10 @@ class ClientSystem(BaseSystem):
         self._contributions = contributed_by(client)
         self.name = getattr(self, "name", client.__name__.lower())
         for name in ("name", "read_modes", "unsupported", *(item.name for item in fields(Traits))):
-            if (value := getattr(client, name, None)) or isinstance(getattr(self._declared, name, None), Parameter):
+            value, default = getattr(client, name, None), getattr(Traits, name, None)
+            # The defaults that a client inherits must not replace the attributes of a subclass of this one.
+            is_set = (value or value == 0) and not (value == default and hasattr(self, name))
+            if is_set or isinstance(getattr(self._declared, name, None), Parameter):
                 setattr(self, name, value)
         self.server_environment: Mapping[str, str] = {
             **getattr(client, "server_environment", {}),
@@ -69,6 +72,7 @@ class ClientSystem(BaseSystem):
             client = self.client = type(client.__name__, (client,), inherited)
         self.client_only = type(self).start is ClientSystem.start
         self.omitted_operations = [name for name in operations.OPTIONAL if not hasattr(client, name)]
+        self.omitted_operations += getattr(client, "omitted_operations", ())
         self.renews_leases = "renew_for" in operations.implemented(client)
         if changes_members(client, compose=self.client_only):
             self.membership, self.fault_variants = self._membership, {"membership": VARIANTS}

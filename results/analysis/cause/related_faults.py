@@ -36,7 +36,7 @@ from raftstorm.results.analysis.cause.suspects import last_served_ns, possible_s
 from raftstorm.results.analysis.failure_signature import FAILED_WRITES
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
-from raftstorm.results.storage.untrusted_values import listing, mapping, whole
+from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, whole
 
 JUST_BEFORE_NS: Final = 1_000_000_000
 """A node may take this long after a fault to rejoin the others."""
@@ -95,11 +95,20 @@ def related_faults(
         return or_earlier(_before_outage(anomaly, nodes, evidence), evidence)
     if anomaly.kind == NODE_FAILED and time_ns is not None:
         return before_crash(Crash(anomaly, time_ns, evidence), evidence)
+    if not operations and (until_ns := whole(anomaly.details.get("until"))):
+        return or_earlier(in_interval(time_ns or 0, until_ns, nodes, evidence), evidence)
     if operations and has_diverged and not find_miss(anomaly.kind, operations, evidence):
         time_ns = max(operation.done_ns for operation in operations)
     elif operations:
         return before_wrong_result(anomaly.kind, operations, evidence.about(operations), at_failover=at_failover)
-    return in_interval(0, time_ns or evidence.end_ns, nodes, evidence, latest_first=True)
+    return in_interval(0, time_ns or _found_by_ns(anomaly, evidence), nodes, evidence, latest_first=True)
+
+
+def _found_by_ns(anomaly: StoredAnomaly, evidence: Evidence) -> int:
+    """Members that differ are not compared again, so a final restart after their last comparison came too late."""
+    phases = mappings(evidence.run.get("phases")) if members_differ([anomaly]) else ()
+    compared_ns = [whole(phase.get("begin")) or 0 for phase in phases if phase.get("name") == "comparing members"]
+    return whole(anomaly.details.get("at_ns")) or max(compared_ns, default=evidence.end_ns)
 
 
 def _odd_member(anomaly: StoredAnomaly) -> str | None:
@@ -135,7 +144,7 @@ def _before_outage(anomaly: StoredAnomaly, nodes: Sequence[str], evidence: Evide
         next_request_ns = next((op.invoke.time for op in evidence.operations if op.invoke.time >= end_ns), end_ns)
         if fault.from_ns <= next_request_ns:
             end_ns = max(end_ns, min(fault.until_ns + RECOVERY_NS, until_ns))
-    return in_interval(begin_ns, end_ns, nodes, evidence)
+    return in_interval(begin_ns, min(end_ns, until_ns), nodes, evidence)
 
 
 def _last_served_alike_ns(name: str, served_ns: int, evidence: Evidence) -> int:

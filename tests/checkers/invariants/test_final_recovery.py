@@ -139,8 +139,8 @@ def test_a_failed_healing_is_not_blamed_on_the_cluster():
 def test_a_stuck_node_is_described_with_its_evidence():
     result = check_final_recovery(recording("Lff", ("Lff", 20), requests=[("ooo", 5), ("oxo", 26)]), RUN)
     assert result.anomalies[0].text == (
-        "n1 served nothing in the 22 s after 8.0 s, when no fault was active: 23 requests failed (timeout), and its "
-        "status() still answered (follower); the limit is 15 s"
+        "n1 served nothing in the 22 s after 8.0 s, when no fault was active: 23 requests failed (timeout), and it "
+        "still answered polls (follower); the limit is 15 s"
     )
 
 

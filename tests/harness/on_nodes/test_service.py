@@ -163,7 +163,14 @@ def test_the_record_of_release_0_10_is_cleaned_after_a_reboot():
 
 @pytest.mark.parametrize(
     ("opens", "is_elsewhere"),
-    [("3> table", True), ("3> table 4> data/wal", False), ("3< base/claim", False), ("3> a.log 2> errors", False)],
+    [
+        ("3> table", True),
+        ("3> table 4> data/wal", True),
+        ("3> 0000.log", True),
+        ("4> data/wal", False),
+        ("3< base/claim", False),
+        ("3> a.log 2> errors", False),
+    ],
 )
 def test_open_files_show_where_the_data_is(opens, is_elsewhere, monkeypatch):
     readlink = os.readlink  # temporary files are no evidence
@@ -172,4 +179,6 @@ def test_open_files_show_where_the_data_is(opens, is_elsewhere, monkeypatch):
         ["sh", "-c", f"exec {opens}; echo; read _"], stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as server:
         server.stdout.readline()
-        assert service.data_elsewhere([server.pid], DATA.resolve(), []) == ("/srv/table" if is_elsewhere else None)
+        assert service.data_elsewhere([server.pid], DATA.resolve(), []) == (
+            f"/srv/{opens.split()[1]}" if is_elsewhere else None
+        )

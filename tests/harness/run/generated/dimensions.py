@@ -31,6 +31,8 @@ class Dimension(System):
     shapes = ("one node", "symmetric", "primary")
     workloads = ("register", "set", "counter")
     anomalies = ()
+    held = ()
+    """The promises that the correct variant must be shown to keep."""
     session = ChangedSession
 
     def __init__(self, case, world):
@@ -191,6 +193,36 @@ class Rejoining(Dimension):
         return super().heal(affected, names)
 
 
+class WaitingWrites(Dimension):
+    """While n1 is being replaced, requests wait instead of failing. If it is broken, that outlasts the limit.
+
+    In some correct variants, the requests of that time are never answered, although a new one would be."""
+
+    shapes = ("symmetric", "primary")
+    anomalies = ("no-recovery",)
+    failover_timeout_s = 4
+    held = ("failover",)
+
+    class session(ChangedSession):
+        async def request(self, method, key):
+            system, seed = self.system, self.system.case.seed
+            outage_s = (8, 11, inf)[seed % 3] if system.is_broken else 2
+            is_affected = len(system.fault_times_s) == 1 and (method not in READ_METHODS or seed % 5 < 3)
+            left_s = system.fault_times_s[0] + min(outage_s, 14) - system.now_s if is_affected else 0
+            if left_s > 0:
+                left_s = inf if seed % 4 == 0 else left_s
+                await system.world.sleep(min(left_s, self.timeout_s))
+                if left_s > self.timeout_s:
+                    raise Indefinite("timeout")
+            return await super().request(method, key)
+
+    @staticmethod
+    def adapt(case, rng):
+        faults = (Fault(rng.choice(["kill", "pause", "partition"]), "n1", 4, 14), Fault("kill", "n3", 26, 3))
+        case = replace(case, faults=faults, pauses_load=False, waits=False, standby_error="not-leader")
+        return case, {"call_timeout": rng.choice([1, 3, 20])}
+
+
 class HangsAtStart(Dimension):
     """After the fault or the final restart, n1 runs without responding, for a while or for good."""
 
@@ -220,6 +252,7 @@ DIMENSIONS = (
     IdleReplica,
     BehindProxy,
     Rejoining,
+    WaitingWrites,
     HangsAtStart,
 )
 
@@ -237,6 +270,7 @@ def mistake(dimension, seed):
         is_right = not kinds.isdisjoint(dimension.anomalies)
     else:
         is_right = not kinds and all(reason.startswith("too few") for reason in reasons)
+        is_right &= all(each["outcome"] == "held" for each in verdict["promises"] if each["name"] in dimension.held)
     texts = [each["text"] for each in verdict["anomalies"]]
     return None if is_right else f"{case}: {verdict['verdict']} {kinds} {[*texts, *reasons][:2]}"
 

@@ -26,6 +26,8 @@ from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.schedules import Bounds, read_script
 from raftstorm.harness.world.virtual import VirtualWorld
 from raftstorm.results.storage.store import RunFolder
+from tests.audit.records import Records
+from tests.audit.witnesses import check_witnesses
 from tests.harness.run.generated.system import Network, System
 from tests.workloads.memory_system import PORT, NoControl
 
@@ -52,6 +54,8 @@ def run_case(case, system_class=System, *, explain=False, **options):
             patch.object(Experiment, "select_system", return_value=system),
         ):
             verdict = stored_run.check_run(folder, run=run, jobs=1)
+        (folder.path / "run.json").write_bytes(msgspec.json.encode(run))
+        assert not (problems := [*check_witnesses(verdict, Records(directory))]), (case, problems)
         return Outcome(system, run, folder.history(), verdict)
 
 

@@ -7,9 +7,16 @@ from random import Random
 
 import pytest
 
+from raftstorm.checkers.catalog.custom_check import FunctionChecker
+from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.coverage.promise_records import without_withdrawn
+from raftstorm.checkers.history import History
 from raftstorm.checkers.promises import CATALOGUE, CONSISTENCY, RECOVERY_LIMIT, never_checked
+from raftstorm.checkers.runner import run_checker
+from raftstorm.checkers.servers.node_logs import NodeLogs
 from raftstorm.harness.errors import BadInput
-from raftstorm.harness.plugins.system import Definite
+from raftstorm.harness.plugins.node.capabilities import Evidence
+from raftstorm.harness.plugins.system import Definite, Status
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.results.views.summary import summary
@@ -159,3 +166,84 @@ def test_the_summary_gives_the_limit_and_its_source():
     assert "node-recovery (limit 30 s, from convergence_timeout_s)" in printed(
         run_case(HEALTHY, slow, longest_recovery=20).verdict
     )
+
+
+@pytest.mark.heavy
+def test_a_queue_keeps_messages_across_the_final_restart():
+    case = replace(HEALTHY, workloads=("queue",), final_restart=True)
+    assert "durability" in named(run_case(case).verdict, "held")
+    assert named(run_case(case, InMemory).verdict, "violated") == {"durability"}
+
+
+@pytest.mark.heavy
+def test_replication_needs_each_replica_to_advance():
+    class Idle(System):
+        async def status(self, world, node, *, timeout_s):
+            return Status(role="follower") if node.name == "n3" else await super().status(world, node, timeout_s=1)
+
+    case = replace(HEALTHY, shape="primary")
+    assert "replication (the applied index of n3 never advanced)" in printed(run_case(case, Idle).verdict)
+    assert "replication" in named(run_case(case, Idle, not_promised=("replication@n3",)).verdict, "held")
+
+
+@pytest.mark.heavy
+def test_a_failover_counts_beside_other_faults_but_not_after_a_lapse():
+    class Lapsed(System):
+        async def resume(self, names):
+            await super().resume(names)
+            return Evidence(effective=True, lapsed="it was running")
+
+    case = replace(LONG_KILL, faults=(Fault("kill", "n3", 3, 9), Fault("kill", "n1", 4, 6)))
+    assert "after the leader n1 was stopped" in str(run_case(case, failover_timeout=6).verdict["promises"])
+    case = replace(LONG_KILL, faults=(Fault("pause", "n1", 4, 6),))
+    assert "failover" in named(run_case(case, Lapsed, failover_timeout=6).verdict, "not checked")
+
+
+@pytest.mark.heavy
+def test_an_outage_that_outlasts_its_fault_prevents_a_held_failover():
+    late = replace(READ_ONLY, ends="in time", seconds=5)
+    verdict = run_case(replace(HEALTHY, misbehaviour=late), failover_timeout=3, time_limit=12).verdict
+    assert (verdict["verdict"], "when only n1 was disturbed" in printed(verdict)) == ("valid", True)
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize(("workload", "methods"), [("register", ("write", "cas")), ("counter", ("counter_add",))])
+def test_updates_that_every_node_drops_are_no_matter_of_convergence(workload, methods):
+    drops = replace(READ_ONLY, how="no effect", methods=methods)
+    case = replace(HEALTHY, workloads=(workload,), replicates_later=True, misbehaviour=drops)
+    assert named(run_case(case, not_promised=("convergence",)).verdict, "violated") == {workload}
+    lagging = replace(HEALTHY, seed=3, workloads=(workload,), pauses_load=True)
+    assert run_case(lagging, IdleReplica, not_promised=("convergence",)).verdict["verdict"] == "valid"
+
+
+def test_a_withdrawal_hides_neither_another_node_nor_a_check_of_the_same_name():
+    def remaining(checker, entry, **logs):
+        result = run_checker(checker, Recording(History([]), logs=logs), Budget(), float)
+        return without_withdrawn(result, [entry]).anomalies
+
+    line = "worker: Segmentation fault\n"
+    assert [each.details["node"] for each in remaining(NodeLogs(), "no-crashes@n1", n1=line * 50, n2=line)] == ["n2"]
+    check = FunctionChecker("failover", lambda operations: "two primaries")
+    assert (len(remaining(check, "failover")), remaining(check, "failover-check")) == (1, [])
+
+
+@pytest.mark.heavy
+def test_a_stated_limit_wins_over_what_is_derived():
+    may_exit = type("MayExit", (NeedsAll,), {"expected_exit_codes": (3,)})
+    assert named(run_case(LONG_KILL, may_exit, failover_timeout=6).verdict, "violated") == {"failover"}
+    assert withdrawals(read_plan({"cluster": "local", "nodes": 2, "failover_timeout": 5})) == {}
+
+
+@pytest.mark.heavy
+def test_without_durability_random_faults_spare_one_node():
+    class Counting(System):
+        most_down = 0
+
+        async def kill(self, names):
+            self.most_down = max(self.most_down, len({*self.down, *names}))
+            return await super().kill(names)
+
+    case, options = replace(HEALTHY, faults=()), {"nemesis": ("kill",), "time_limit": 90, "rate": 5}
+    runs = [run_case(case, Counting, not_promised=entries, **options) for entries in ((), ("durability",))]
+    assert [run.system.most_down for run in runs] == [3, 2]
+    assert "kill" not in read_plan({"cluster": "local", "nodes": 1, "not_promised": "durability"}).kinds

@@ -62,6 +62,12 @@ def test_results_that_alternate_are_awaited_until_the_limit(seed):
 
 
 @pytest.mark.heavy
+@pytest.mark.parametrize("seed", [3, 5, 7, 9])
+def test_writes_that_wait_beyond_the_limit_violate_failover(seed):
+    assert dimensions.mistake(dimensions.WaitingWrites, seed) is None
+
+
+@pytest.mark.heavy
 def test_the_first_node_to_be_tried_is_not_blamed_for_a_failure_of_all():
     assert dimensions.mistake(dimensions.RefusesUpdates, 23) is None
 

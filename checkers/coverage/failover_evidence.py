@@ -1,0 +1,103 @@
+"""Looks for a timely failover in a finished run, and for an outage that casts doubt on it.
+
+Both take less than a violation (cluster/tolerance.py). Other faults only make a failover harder, so they do not spoil a
+witness. And an outage need not be the system's fault to keep us from saying that writes resume in time.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from collections.abc import Iterator
+from operator import attrgetter, itemgetter
+
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.fault_intervals import NEVER_NS, FaultInterval, injected_faults
+from raftstorm.checkers.cluster.leadership import of_highest_term
+from raftstorm.checkers.cluster.node_timelines import LEADER
+from raftstorm.checkers.cluster.period_index import PeriodIndex
+from raftstorm.checkers.cluster.responses import is_served, is_write, served_writes
+from raftstorm.checkers.cluster.tolerance import Tolerance, sole_victims
+from raftstorm.checkers.coverage.run_outline import RunOutline
+from raftstorm.checkers.fault_effects import Effect
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.outages import NS, Gap, longest_gap
+from raftstorm.checkers.invariants.recovery_time import load_pauses
+from raftstorm.checkers.promises import Witness
+
+_VERBS = {Effect.STOPS_PROCESS: "stopped", Effect.PAUSES_PROCESS: "paused"}
+
+
+class FailoverEvidence:
+    def __init__(self, recording: Recording, run: RunOutline, tolerance: Tolerance) -> None:
+        history, self._polls, self._tolerance = recording.history, recording.statuses, tolerance
+        self._writes = PeriodIndex(filter(is_write, history.operations), attrgetter("span_ns"))
+        self._served = {op.invoked for op in served_writes(history.operations)}
+        self._faults = injected_faults(history.nemesis, history.operations, recording.exits)
+        self._pauses = [Gap(*pause) for pause in load_pauses(history.nemesis)]
+        self._end_ns = max((op.invoke.time for op in history.operations if op.invoke.time < run.main[1]), default=0)
+
+    def long_outage(self) -> str:
+        """Describes an outage beyond the limit that began while only one node was disturbed, if there is one."""
+        for node, begin_ns, end_ns in self._disturbances():
+            if end_ns - begin_ns > self._tolerance.limit_s * NS and self._tolerance.is_promised_for(node):
+                writes = [op for op in self._writes.overlapping(begin_ns, end_ns) if op.node != node or is_served(op)]
+                outside = [Gap(0, begin_ns), Gap(end_ns, NEVER_NS), *self._pauses]
+                if (seconds := longest_gap(writes, outside, of_writes=True).length / NS) > self._tolerance.limit_s:
+                    return f"writes stopped for {seconds:.1f} s when only {node} was disturbed, but that was no proof"
+        return ""
+
+    def _disturbances(self) -> Iterator[tuple[str, int, int]]:
+        """Yields each period from when faults concern just one node, until a fault concerns another."""
+        by_time = PeriodIndex(self._faults, lambda fault: (fault.from_ns, fault.until_ns - 1))
+        since_ns: dict[str, int] = {}
+        for time_ns in sorted({time for fault in self._faults for time in (fault.from_ns, fault.until_ns)}):
+            if active := [sole_victims(fault) for fault in by_time.overlapping(time_ns, time_ns)]:
+                nodes = sorted(set.intersection(*active))
+                yield from ((n, since_ns[n], min(time_ns, self._end_ns)) for n in since_ns if n not in nodes)
+                since_ns = {node: since_ns.get(node, time_ns) for node in nodes}
+        yield from ((node, since_ns[node], self._end_ns) for node in since_ns)
+
+    def witness(self) -> Witness | str:
+        """Prefers the loss of a leader, and then the slowest failover."""
+        found, reason = list[Witness](), "no write succeeded in time while a fault kept a node away"
+        has_leaders = any(poll.get("role") == LEADER for poll in self._polls)
+        for fault in self._faults:
+            if Effect.CHANGES_MEMBERSHIP in fault.effects:
+                reason = "the membership changed"
+                break
+            away = self._tolerance.nodes_away(fault) if fault.effective else []
+            if len(away) == len(sole_victims(fault)) == 2:  # the cut between two nodes counts as the leader's isolation
+                away = [
+                    node for node in self._leaders_before(fault.requested_ns) or fault.names("targets") if node in away
+                ][:1]
+            if away and (write := self._first_write(fault, away)):
+                found += [
+                    self._describe(fault, node, write, has_leaders)
+                    for node in filter(self._tolerance.is_promised_for, away)
+                ]
+        return max(found, key=lambda each: (not each.caveat, each.seconds)) if found else reason
+
+    def _first_write(self, fault: FaultInterval, away: list[str]) -> Operation | None:
+        """An isolated leader may still acknowledge writes, and something else may have ended the fault early."""
+        begin_ns, end_ns = fault.surely_ns(self._end_ns)
+        deadline_ns = min(end_ns, fault.from_ns + self._tolerance.limit_s * NS)
+        served = (op for op in self._writes.overlapping(begin_ns, deadline_ns) if op.invoked in self._served)
+        timely = (op for op in served if begin_ns <= op.invoke.time and op.done_ns <= deadline_ns)
+        return min((op for op in timely if op.node not in away), key=attrgetter("done_ns"), default=None)
+
+    def _describe(self, fault: FaultInterval, node: str, write: Operation, has_leaders: bool) -> Witness:
+        seconds = (write.done_ns - fault.onset(node).latest) / NS
+        verb = next((verb for effect, verb in _VERBS.items() if effect in fault.effects), "cut off")
+        text, caveat = f"a write succeeded {seconds:.1f} s after {node} was {verb}", ""
+        if self._leaders_before(fault.requested_ns) == [node]:
+            text = f"writes resumed {seconds:.1f} s after the leader {node} was {verb}"
+        elif has_leaders:
+            caveat = "tested on a follower: the leader was never away for long enough"
+        return Witness(text, operations=[write.invoked], nodes=[node], fault=fault.id, seconds=seconds, caveat=caveat)
+
+    def _leaders_before(self, time_ns: int) -> list[str]:
+        first, last = (bisect_left(self._polls, time, key=itemgetter("time")) for time in (time_ns - 2 * NS, time_ns))
+        latest = {poll["node"]: poll for poll in self._polls[first:last]}
+        return [
+            *of_highest_term({n: poll.get("term") or 0 for n, poll in latest.items() if poll.get("role") == LEADER})
+        ]

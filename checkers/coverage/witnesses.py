@@ -1,0 +1,254 @@
+"""One function for each promise, which returns the witness that it held, or else why it was not checked.
+
+promise_records.py asks only about promises that were made, and that no anomaly or unknown result concerns.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from raftstorm.checkers import promises
+from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.fault_intervals import injected_faults
+from raftstorm.checkers.cluster.progress import NS, ReplicaLag
+from raftstorm.checkers.cluster.responses import ResponseClass, is_served
+from raftstorm.checkers.cluster.silences import Silences
+from raftstorm.checkers.counterexample import join_and
+from raftstorm.checkers.coverage.failover_evidence import FailoverEvidence
+from raftstorm.checkers.coverage.run_outline import RunOutline
+from raftstorm.checkers.events import FINAL_RESTART, Event, EventType
+from raftstorm.checkers.formatting.plural import plural
+from raftstorm.checkers.history import Operation
+from raftstorm.checkers.invariants.final_recovery import track_silences
+from raftstorm.checkers.operations.key_access import Key, read_keys, written_keys
+from raftstorm.checkers.operations.operation import REMOVALS
+from raftstorm.checkers.operations.per_key import by_key
+from raftstorm.checkers.promises import IGNORED, Witness, is_promised
+from raftstorm.checkers.replica_agreement import settled_reads
+from raftstorm.checkers.verdict import NOT_PROVEN, Gap, Result, Verdict
+
+NOTHING: Final = "there was nothing to check"
+
+
+@dataclass(kw_only=True)
+class CheckedRun:
+    results: Sequence[Result]
+    gaps: Sequence[Gap]
+    recording: Recording
+    run: RunOutline
+    workloads: Sequence[str]
+    lag: ReplicaLag = field(default_factory=lambda: ReplicaLag(0))
+
+    def results_for(self, promise: str) -> list[Result]:
+        return [result for result in self.results if promise in promises.judged_by(result)]
+
+    @property
+    def silences(self) -> Silences:
+        return track_silences(self.recording, self.run)
+
+    @property
+    def restart(self) -> Event | None:
+        done = (event for event in self.recording.history.nemesis if event.type is EventType.OK)
+        return next((event for event in done if event.f == FINAL_RESTART), None)
+
+    def operations_since(self, time_ns: int) -> list[Operation]:
+        return [op for op in self.recording.history.operations if op.invoke.time >= time_ns]
+
+
+def consistency(checked: CheckedRun, name: str) -> Witness | str:
+    """This is for a workload, or for a check of the user's."""
+    results = checked.results_for(name)
+    if others := [*_other_violations(results)]:
+        return f"its anomalies count against {others[0]}"
+    if not any(each.operations for each in results if not each.checker.endswith(": statistics")):
+        return NOTHING
+    if any(each.details.get("held") == [] and each.details.get("proven") is False for each in results):
+        return "no isolation level was established"
+    owns = checked.run.owners.get(name)
+    count = sum(op.outcome is EventType.OK for op in filter(owns, checked.recording.history.operations))
+    caveat = NOT_PROVEN if any(each.details.get("proven") is False for each in results) else ""
+    return Witness(f"its checks passed on {plural(count, 'successful operation')}", count=count, caveat=caveat)
+
+
+def _other_violations(results: Iterable[Result]) -> Iterable[str]:
+    for result in results:
+        yield from (*(anomaly.promise for anomaly in result.anomalies), *result.details.get(IGNORED, ()))
+
+
+def durability(checked: CheckedRun) -> Witness | str:
+    restart = checked.restart
+    if restart is None or restart.time > (checked.run.final_reads_ns or 0):
+        return "no final restart"
+    results = [each for name in checked.workloads for each in checked.results_for(promises.own_promise(name))]
+    if any(each.verdict is not Verdict.VALID for each in results) or any(_other_violations(results)):
+        return "a workload did not pass"
+    last_writes: dict[Key, Operation] = {}
+    for op in checked.recording.history.operations:
+        if op.outcome is EventType.OK and op.completion and op.returned < restart.index:
+            last_writes |= dict.fromkeys(written_keys(op.completion), op)
+    later = checked.operations_since(restart.time)
+    rewritten = {key: op.invoked for op in reversed(later) for key in written_keys(op.invoke)}
+    for read in later:
+        for key in _keys_with_data(read):
+            if key in last_writes and read.returned <= rewritten.get(key, read.returned):
+                text = (
+                    f"{key or 'data'} was written at {last_writes[key].done_ns / NS:.1f} s, and read at "
+                    f"{read.done_ns / NS:.1f} s, after all nodes had crashed"
+                )
+                return Witness(text, operations=[last_writes[key].invoked, read.invoked], key=key)
+    return "no read after the final restart returned data from before it"
+
+
+def _keys_with_data(op: Operation) -> Sequence[Key]:
+    """A store that has forgotten everything could return zero or an empty list too."""
+    if op.outcome is not EventType.OK or op.value is None or not (op.value or op.f in REMOVALS):
+        return ()
+    if op.f == "txn":
+        return [str(key) for f, key, value in op.value if f == "r" and value]
+    return [op.key] if op.f in REMOVALS else read_keys(op.invoke)
+
+
+def convergence(checked: CheckedRun) -> Witness | str:
+    results = checked.results_for(promises.CONVERGENCE)
+    if any(result.details.get(IGNORED) for result in results):
+        return "a node for which it is not promised disagreed"
+    promised = [
+        node for node in checked.run.client_nodes if is_promised(checked.run.withdrawn, promises.CONVERGENCE, node)
+    ]
+    for result in results:
+        if result.operations and len(nodes := result.details.get("members", ())) > 1:
+            return Witness(f"{join_and(nodes)} reported the same state at the same index", nodes=nodes)
+        if agreed := result.details.get("agreed"):
+            [(key, nodes)] = agreed.items()
+            return Witness(f"the replicas agreed, for example {join_and(nodes)} on {key}", nodes=nodes, key=key)
+    reads = max(by_key(settled_reads(checked.recording.history.operations)).values(), key=len, default=[])
+    # The only node that clients use may be a proxy, whose replicas are reached by repeating the read.
+    if not results or not reads or len(reads) < min(2, len(promised)):
+        return "no two nodes could be compared"
+    nodes = sorted(str(read.completion and read.completion.node) for read in reads)
+    text = f"the final reads through {join_and(nodes)} agreed, for example on {reads[0].key}"
+    return Witness(text, nodes=nodes, operations=[read.invoked for read in reads], key=reads[0].key)
+
+
+def recovery(checked: CheckedRun) -> Witness | str:
+    if not (quiet_ns := _end_of_faults(checked)):
+        return "no fault"
+    first = {checked.silences.kind(op.invoke): op for op in checked.operations_since(quiet_ns)[::-1] if is_served(op)}
+    if not first or None in _unrecovered_nodes(checked):
+        return "not every operation was seen to work again"
+    return _after_faults(f"{plural(len(first), 'kind')} of operation had worked again", first.values(), quiet_ns)
+
+
+def node_recovery(checked: CheckedRun) -> Witness | str:
+    if not (quiet_ns := _end_of_faults(checked)):
+        return "no fault"
+    silences, run, first = checked.silences, checked.run, dict[str | None, Operation]()
+    for op in reversed(checked.operations_since(quiet_ns)):
+        if op.completion and silences.classify(silences.kind(op.invoke), op.completion) is not ResponseClass.FAILED:
+            first[op.completion.node] = op
+    nodes = [node for node in run.client_nodes if is_promised(run.withdrawn, promises.NODE_RECOVERY, node)]
+    unrecovered = _unrecovered_nodes(checked)
+    if missing := [node for node in nodes if node in unrecovered or node not in first]:
+        return f"{', '.join(missing)} did not show it"
+    if not nodes or None in unrecovered:
+        return "not every operation was seen to work again"
+    return _after_faults(f"{join_and(nodes)} had answered again", [first[node] for node in nodes], quiet_ns, nodes)
+
+
+def _end_of_faults(checked: CheckedRun) -> int | None:
+    faults = injected_faults(checked.recording.history.nemesis)
+    ends_ns = (fault.recorded[-1].time for fault in faults if fault.effective)
+    return checked.restart.time if checked.restart else max(ends_ns, default=None)
+
+
+def _unrecovered_nodes(checked: CheckedRun) -> set[str | None]:
+    """None stands for the whole system. Not every operation can be probed on every node, and not every key."""
+    silences = checked.silences
+    unproven = [each for each in silences.unproven(silences.quiet.since_ns or 0) if not (each.node and each.kind)]
+    nodes = {each.node for each in (*unproven, *silences.overdue(), *silences.was_overdue)}
+    return nodes | {None for gap in checked.gaps if gap.kind == "unrecovered-node" and not gap.harmless}
+
+
+def _after_faults(what: str, operations: Iterable[Operation], quiet_ns: int, nodes: Sequence[str] = ()) -> Witness:
+    done_ns = {op.invoked: op.done_ns for op in operations}
+    seconds = (max(done_ns.values()) - quiet_ns) / NS
+    text = f"{what} {seconds:.1f} s after the last fault"
+    return Witness(text, operations=sorted(done_ns), nodes=list(nodes), seconds=seconds)
+
+
+def failover(checked: CheckedRun) -> Witness | str:
+    silences = checked.silences
+    if silences.failover_excuse:
+        return silences.failover_excuse
+    if outages := silences.tolerance.outages:
+        return f"writes stopped without {outages[0].node}, but that was no proof"
+    evidence = FailoverEvidence(checked.recording, checked.run, silences.tolerance)
+    return evidence.long_outage() or evidence.witness()
+
+
+def replication(checked: CheckedRun) -> Witness | str:
+    lag = checked.lag
+    if lag.why_unchecked:
+        return lag.why_unchecked
+    nodes = [
+        node for node in checked.run.client_nodes if is_promised(checked.run.withdrawn, promises.REPLICATION, node)
+    ]
+    if idle := [node for node in nodes if node not in lag.advanced_to]:
+        return f"the applied index of {', '.join(idle)} never advanced"
+    if len(nodes) < 2 and not lag.followers.intersection(nodes):
+        return "it is promised for no replica"
+    index = min(lag.advanced_to[node] for node in nodes)
+    return Witness(f"the applied index of {join_and(nodes)} advanced to at least {index:,}", nodes=nodes, count=index)
+
+
+def accepted_work(checked: CheckedRun) -> Witness | str:
+    if not any(result.operations for result in checked.results_for(promises.ACCEPTED_WORK)):
+        return NOTHING
+    done = [op for op in checked.recording.history.operations if op.outcome is EventType.OK]
+    reads = by_key([op for op in done if op.f == "read" and isinstance(op.value, list)])
+    for request in (op for op in reversed(done) if op.f == "add"):
+        if read := next((op for op in reads.get(request.key, ()) if request.invoke.value in op.value), None):
+            text = f"work that was sent at {request.invoke.time / NS:.1f} s was done by {read.done_ns / NS:.1f} s"
+            return Witness(text, operations=[request.invoked, read.invoked], key=request.key)
+    return NOTHING
+
+
+def no_crashes(checked: CheckedRun) -> Witness | str:
+    if not (results := checked.results_for(promises.NO_CRASHES)):
+        return "the servers were not watched"
+    read = join_and([plural(each.operations, each.details.get("unit", "record")) for each in results])
+    where = " of a node for which it is promised" if any(_other_violations(results)) else ""
+    return Witness(f"{read} showed no crash{where}", count=sum(each.operations for each in results))
+
+
+def availability(checked: CheckedRun) -> Witness | str:
+    rows = [row for result in checked.results_for(promises.AVAILABILITY) for row in result.details["workloads"]]
+    if not (count := sum(row["served"] for row in rows)):
+        return NOTHING
+    total, seconds = sum(row["operations"] for row in rows), max(row["longest_gap_s"] for row in rows)
+    text = f"{count:,} of {total:,} requests were served, and the longest outage lasted {seconds:.1f} s"
+    return Witness(text, count=count, seconds=seconds)
+
+
+def raft_invariants(checked: CheckedRun) -> Witness | str:
+    if not any(result.operations for result in checked.results_for(promises.RAFT_INVARIANTS)):
+        return NOTHING
+    fullest = max(checked.results_for(promises.RAFT_INVARIANTS), key=lambda result: result.operations)
+    unit = fullest.details.get("unit", "trace record")
+    return Witness(f"they held in {plural(fullest.operations, unit)}", count=fullest.operations)
+
+
+FINDERS: Final[Mapping[str, Callable[[CheckedRun], Witness | str]]] = {
+    promises.DURABILITY: durability,
+    promises.CONVERGENCE: convergence,
+    promises.RECOVERY: recovery,
+    promises.NODE_RECOVERY: node_recovery,
+    promises.FAILOVER: failover,
+    promises.REPLICATION: replication,
+    promises.ACCEPTED_WORK: accepted_work,
+    promises.NO_CRASHES: no_crashes,
+    promises.AVAILABILITY: availability,
+    promises.RAFT_INVARIANTS: raft_invariants,
+}
