@@ -260,6 +260,7 @@ class Coordinator:
             finish=self._end_steered_run,
             load=self._experiment.rate or None,
             drawn=bool(self._plan.kinds),
+            plan=self._plan,
             topology=self._plan.topology,
         )
         self._recorder.subscribe(steering.observe)

@@ -14,11 +14,13 @@ the next, so a session continues into the final reads.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable
 from typing import Final
 
 from raftstorm.checkers.events import NEMESIS, Event, EventType
 from raftstorm.harness import plugins
+from raftstorm.harness.errors import PluginError
 from raftstorm.harness.plugins.client import NULL, Client, ClientFactory, Completion, Invocation, is_read_only, keys_of
 from raftstorm.harness.plugins.forms import CURRENT_CALL, Call, FormChooser
 from raftstorm.harness.plugins.generator import Context, Generator, Rng, Source, lift
@@ -37,6 +39,9 @@ def silent(message: str, error: BaseException | None) -> None:
 
 class GeneratorStuck(AssertionError):
     """The generator is waiting for an event that can never happen, which is a bug in the generator."""
+
+
+MAX_REPEATED_ERRORS: Final = 10
 
 
 class Interpreter:
@@ -87,6 +92,7 @@ class Interpreter:
         self._stopping = False
         self._changed = False
         self._wake: Future[None] | None = None
+        self._raised: Counter[type[Exception]] = Counter()
         self._failure: BaseException | None = None
         self.close_error: Exception | None = None
 
@@ -315,6 +321,14 @@ class Interpreter:
             self._processes = tuple(thread.process for thread in self._threads)
         self.changed()
 
+    def client_raised(self, error: Exception) -> None:
+        """Ends the run if a programming error recurs: it cannot be valid, and each later wait would be in vain."""
+        if self.backs_off_first or isinstance(error, OSError):  # a stored simulation must replay to the same end
+            return
+        self._raised[type(error)] += 1
+        if self._raised[type(error)] == MAX_REPEATED_ERRORS:
+            self.failed(PluginError(f"The run ended early, because the client kept raising {plugins.describe(error)}."))
+
     def failed(self, error: BaseException) -> None:
         """Aborts the run with a harness error."""
         self._failure = error
@@ -427,6 +441,7 @@ class _Thread:
             return await self._client.invoke(invocation), True
         except Exception as error:
             self._log(f"process {self.process} raised in {invocation.f} of {invocation.key}", error)
+            self._interpreter.client_raised(error)
             what = f"exception: {plugins.describe(error)}"
             return Completion(type=outcome_without_response(invocation), error=what), False
 

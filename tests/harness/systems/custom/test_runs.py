@@ -123,3 +123,11 @@ def test_the_pytest_fixture_runs_a_system_file(tmp_path: Path) -> None:
     )
     code, out, err = finish(start(tmp_path, program="import pytest; raise SystemExit(pytest.main())"))
     assert (code, "1 passed" in out) == (0, True), out + err
+
+
+def test_a_recurring_programming_error_ends_the_run(tmp_path: Path) -> None:
+    line = write_system(tmp_path, "DictionaryClient.write = lambda self, key, value: key + 1")
+    code, out, err = run(tmp_path, *RUN, "--time-limit=1h")
+    assert code == 2, out + err
+    assert "the client kept raising TypeError" in err
+    assert f"system.py:{line}" in out
