@@ -33,7 +33,9 @@ NATIVE_FIELDS: Final[dict[str, type]] = {
     **dict.fromkeys(("log_index", "min_index"), int),
     **dict.fromkeys(("evidence", "effects"), object),
 }
-OWN_FIELDS: Final = frozenset((*NATIVE_FIELDS, "independent/key", "cas", "forms", "requests"))
+OWN_FIELDS: Final = frozenset(
+    (*NATIVE_FIELDS, "independent/key", "cas", "probe", "refused", "served_by", "forms", "requests")
+)
 """The fields of history.jsonl and of exported files that need no mapping."""
 FINAL_READ: Final = "final-read"
 RETURNING: Final = frozenset((*QUERIES, FINAL_READ))

@@ -197,6 +197,6 @@ def test_no_update_looks_like_a_retry_after_timeouts_or_on_other_nodes() -> None
 
 
 def test_updates_that_follow_the_leader_get_a_name_for_each_node() -> None:
-    system = Fixed(NotLeader("ask another"))
+    system = SimpleNamespace(connect=lambda *_, **__: Fixed(NotLeader("ask another")))
     completions = invoke(system, WRITE, WRITE, WRITE)
     assert [(each.node, each.session) for each in completions] == [("n1", "c-0"), ("n2", "c-0-n2"), ("n3", "c-0-n3")]
