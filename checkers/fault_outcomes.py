@@ -47,6 +47,7 @@ class Obstacle(StrEnum):
     NO_CHILD = "no-child"
     NO_CONNECTION = "no-connection"
     NOTHING_WRITTEN = "nothing-written"
+    UNSUPPORTED = "unsupported"
 
     @property
     def text(self) -> str:
@@ -54,6 +55,7 @@ class Obstacle(StrEnum):
             Obstacle.NO_CHILD: "its server has no child process",
             Obstacle.NO_CONNECTION: "there was no connection",
             Obstacle.NOTHING_WRITTEN: "the server has written nothing to its volumes",
+            Obstacle.UNSUPPORTED: "the system does not support it",
         }[self]
 
 

@@ -11,6 +11,7 @@ from typing import Any, Final, NoReturn
 import click
 import msgspec
 
+from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
@@ -237,7 +238,7 @@ def shrink_real(
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
                 path.replace(folder.path / path.name)
-            keep_as_test(folder, shrunk.example, shrinker.target, shrunk.rate, shrinker.caveat, best_of=shrunk.best_of)
+            keep_as_test(folder, shrunk.example, shrinker.target, shrunk.rate, shrinker.caveat, best_of=shrunk.best_of, forms=shrunk.needed_forms)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     for other, path in others.items():
@@ -291,11 +292,14 @@ def _real_summary(
             yield "     these times are postponed while the schedule waits for writes"
     experiment = parse_options(folder.run())
     kept = [setting.flags for setting in settings_of(experiment, replay.system, workload="")]
+    kept += [f"--forms {','.join(experiment.forms)}"] if experiment.forms else []
     yield f"     with {' '.join(['--workload', ','.join(experiment.workload), *kept])}"
     if removed := sorted(
         each.flags for each in shrunk.schedule.removed if each.key not in dict(shrunk.schedule.varied)
     ):
         yield f"     also fails without {', '.join(removed)}"
+    if shrunk.needed_forms:
+        yield f"     needs {describe_forms(shrunk.needed_forms)}: it did not fail without"
     if shrunk.needs_strict_power:
         yield f"     {STRICT_ONLY}"
     if shrinker.caveat:
@@ -335,6 +339,7 @@ def _real_json(
         "before": size(before),
         "after": size(shrunk.schedule),
         "rate": shrunk.rate._asdict(),
+        "needed_forms": shrunk.needed_forms,
         "anomalies": verdict["anomalies"],
         "failures": verdict["failures"],
     }

@@ -20,6 +20,7 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
+from raftstorm.results.analysis.sent_requests import describe_forms, forms_by_use
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
@@ -82,11 +83,13 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """Either "new" or "still failing", if the last search of the same test had bugs."""
     obscured_by: int | None = None
     """An entry with the same harm and no fault. The faults that are related to this one may then be innocent."""
+    used_forms: tuple[str, ...] = ()
+    """The client's forms that its operations used, unless it has also failed with plain ones alone."""
 
     @property
     def sightings(self) -> list[Sighting]:
         classes = tuple({self.group.primary.trigger}.intersection(triggers.CLASSES))
-        sightings = [Sighting(each.failure, classes, each.returned) for each in self.evidence]
+        sightings = [Sighting(each.failure, classes, each.returned, forms=self.used_forms) for each in self.evidence]
         return [self.schedule.target, *sightings] if self.schedule else sightings
 
     @property
@@ -96,7 +99,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def also_as(self) -> str:
         """Names the symptoms other than the first, if there are any."""
-        without_class = [replace(symptom, trigger="") for symptom in self.group.symptoms]  # the heading has the class
+        without_class = [replace(symptom, trigger="", forms=()) for symptom in self.group.symptoms]  # the heading has the class
         titles = dict.fromkeys(map(failure_title, without_class))
         others = list(titles)[1:]
         return f"also as {', '.join(others)}" if others else ""
@@ -158,7 +161,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         """Names the entry below its heading, which has the class, and says how often the search has seen it."""
         failure = replace(self.group.primary, trigger="")
         title = FailureGroup((replace(self.evidence[0], failure=failure),)).title
-        remarks = "; ".join(filter(None, (failure.workload, self.also_as)))
+        used = f"used {describe_forms(self.used_forms)}" if self.used_forms and not failure.forms else ""
+        remarks = "; ".join(filter(None, (failure.workload, used, self.also_as)))
         runs = f"in {len(self.seeds)} of {plural(self.search_runs, 'run')}" + (self.status and f", {self.status}")
         return f"{self.number}. {title} ({remarks}), {runs}" if remarks else f"{self.number}. {title}, {runs}"
 
@@ -189,6 +193,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "symptoms": self.symptoms,
             "class": self.group.primary.trigger or None,
             "trigger": self.trigger,
+            "used_forms": list(self.used_forms),
+            "needed_forms": list(self.group.primary.forms),
             "rate": {"failed": self.schedule.failed, "runs": self.schedule.runs} if self.schedule else None,
             "seeds": self.seeds,
             "cause": self.cause or None,
@@ -339,19 +345,26 @@ def _create_entry(
         trials=_unsuccessful_trials(bug, reductions),
         patterns=patterns,
         also_covers=[other_number for other_number, other in others.items() if _is_covered(other, patterns)],
-        possibly_same_as=None if bug.schedule else _first_whose_schedule_shows(bug.failure, others),
+        possibly_same_as=None if bug.schedule else _first_whose_schedule_shows(bug, others),
         found_in=found_in,
         reduced_run=reduced_run,
+        used_forms=_used_forms(bug),
         other_schedules={further.schedule.recipe: further.run for further in bug.reductions[1:] if further.schedule},
     )
 
 
+def _used_forms(bug: Bug) -> tuple[str, ...]:
+    used = [bug.schedule.target.forms] if bug.schedule else [occurrence.forms for occurrence in bug.occurrences]
+    return tuple(forms_by_use(used)) if all(used) else ()
+
+
 def _example(bug: Bug, runs: Sequence[Path | None]) -> ObservedFailure:
     """Returns an anomaly with the bug's symptom and class, and its cause. The journal has only a text."""
+    wanted = replace(bug.failure, forms=bug.failure.forms or _used_forms(bug)[:1])
     for folder in map(RunFolder, filter(None, runs)):
         with suppress(StoreError):
             verdict = decode_verdict(folder.verdict())
-            position, example = next(iter(examples_of(bug.failure, verdict).items()), (0, None))
+            position, example = next(iter(examples_of(wanted, verdict).items()), (0, None))
             if example and bug.failure.trigger and not example.cause and folder.history_path.exists():
                 alone = explained_alone(verdict, position, read_evidence(folder))
                 return failure_groups({}, alone)[0].evidence[0]
@@ -365,7 +378,7 @@ def _one_for_each_symptom(main: ObservedFailure, occurrences: Sequence[Occurrenc
     """Returns `main`, and then the first occurrence of each other symptom. All get the class of `main`."""
     evidence = {(main.failure.id, main.failure.site): main}
     for occurrence in occurrences:
-        failure = replace(occurrence.failure, trigger=main.failure.trigger)
+        failure = replace(occurrence.failure, trigger=main.failure.trigger, forms=main.failure.forms)
         evidence.setdefault((failure.id, failure.site), replace(occurrence.group.evidence[0], failure=failure))
     return tuple(evidence.values())
 
@@ -375,14 +388,17 @@ def _unsuccessful_trials(bug: Bug, reductions: Sequence[Reduction]) -> int:
     return sum(reduction.trials for reduction in for_this_bug if reduction.schedule is None)
 
 
-def _first_whose_schedule_shows(failure: Failure, bugs: Mapping[int, Bug]) -> int | None:
-    return next((number for number, bug in bugs.items() if bug.schedule and bug.schedule.share_of(failure)), None)
+def _first_whose_schedule_shows(unreduced: Bug, bugs: Mapping[int, Bug]) -> int | None:
+    used = {name for occurrence in unreduced.occurrences for name in occurrence.forms}
+    schedules = {number: bug.schedule for number, bug in bugs.items() if used.issuperset(bug.failure.forms)}
+    return next((number for number, each in schedules.items() if each and each.share_of(unreduced.failure)), None)
 
 
 def _patterns(bug: Bug) -> list[str]:
     """Returns the narrowest patterns that cover a bug's schedule and every occurrence."""
     failures = [bug.schedule.failure] if bug.schedule else []
-    failures += [occurrence.group.primary for occurrence in bug.occurrences]
+    forms = bug.failure.forms
+    failures += [replace(each.failure, forms=forms) if forms else each.group.primary for each in bug.occurrences]
     patterns = [narrowest_pattern(failure, _common_circumstance(bug, failure)) for failure in failures]
     return list(dict.fromkeys(patterns))
 
@@ -401,4 +417,4 @@ def _common_circumstance(bug: Bug, failure: Failure) -> str:
 
 
 def _is_covered(bug: Bug, patterns: Sequence[str]) -> bool:
-    return any(matching_pattern(each.group.primary, each.group.text, patterns, each.after) for each in bug.occurrences)
+    return any(matching_pattern(each.group.primary, each.group.text, patterns, each.after, each.forms) for each in bug.occurrences)

@@ -14,6 +14,9 @@ The classes are: no fault, a network or process fault, a power failure, and a di
    `ShortSchedule.produced` makes an exception for a schedule that seems to set off two bugs.
 3. Nothing else merges.
 
+If a reduction shows that a failure needs some forms of the client, they become part of its key. Occurrences that did
+not use them are then another bug.
+
 A bug that is listed twice costs its reader a minute, but merging two bugs hides one. So add no rule that shortens the
 list. If a run had several kinds of fault, the class may be unknown. Only a reduction of that same run can establish it.
 """
@@ -45,6 +48,7 @@ class Key(NamedTuple):
     symptom: tuple[str, ...]
     trigger: str
     """The class of the trigger. It is empty in the simulator."""
+    forms: tuple[str, ...] = ()
 
 
 class EpisodeOfRun(NamedTuple):
@@ -65,6 +69,8 @@ class Occurrence(NamedTuple):
     """The circumstances, such as "failover" and "partition" (results/analysis/triggers.py)."""
     listed: Finding
     """The symptom under which it is listed."""
+    forms: tuple[str, ...] = ()
+    """The client's forms that its operations used."""
 
     @property
     def failure(self) -> Failure:
@@ -72,7 +78,7 @@ class Occurrence(NamedTuple):
 
     @property
     def sighting(self) -> Sighting:
-        return Sighting(self.failure, classes_in(self.after), self.listed.returned, self.listed.has_leader)
+        return Sighting(self.failure, classes_in(self.after), self.listed.returned, self.listed.has_leader, self.forms)
 
     @property
     def key(self) -> Key:
@@ -106,7 +112,15 @@ def occurrences_in(outcomes: Iterable[Outcome], *, expected: bool = False) -> It
             finding = next(finding for finding in findings if finding.failure == group.primary)
             for after in finding.after or [()]:  # a simulated failure has no circumstances
                 alike = [each for each in findings if each.failure in group.symptoms and after in each.after]
-                yield Occurrence(outcome, group, finding, after, _clearest(finding, alike))
+                yield from _by_forms(Occurrence(outcome, group, finding, after, finding), alike)
+
+
+def _by_forms(occurrence: Occurrence, symptoms: Sequence[Finding]) -> Iterator[Occurrence]:
+    """Yields an occurrence for each set of forms that its anomalies used, since each may be another bug."""
+    with_forms = [occurrence.finding, *(each for each in symptoms if each.forms)]
+    for forms in dict.fromkeys(used for each in with_forms for used in each.forms_after(occurrence.after)):
+        first, *others = (each for each in (occurrence.finding, *symptoms) if forms in each.forms_after(occurrence.after))
+        yield occurrence._replace(listed=_clearest(first, others), forms=forms)
 
 
 def _clearest(primary: Finding, symptoms: Sequence[Finding]) -> Finding:
@@ -129,16 +143,24 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """None if the failure did not recur."""
     run: str = ""
     """A failing run of the schedule, relative to the search's directory."""
+    used_forms: tuple[str, ...] = ()
+    """The forms that the failure's operations used in the `source`."""
+
+    @property
+    def needed_forms(self) -> tuple[str, ...]:
+        return self.schedule.failure.forms if self.schedule else ()
 
     @property
     def keys(self) -> set[Key]:
         """The keys of the failures that its schedule produces."""
         if self.schedule is None:
             return set()
-        return {Key(symptom, self.schedule.trigger) for symptom in self.schedule.produced}
+        return {Key(symptom, self.schedule.trigger, self.needed_forms) for symptom in self.schedule.produced}
 
     def was_for(self, occurrence: Occurrence) -> bool:
         if self.trigger not in ("", occurrence.key.trigger):
+            return False
+        if self.needed_forms and self.used_forms != occurrence.forms:
             return False
         return self.source == occurrence.outcome.number and self.failure.symptom == occurrence.failure.symptom
 
@@ -212,13 +234,27 @@ def _reliability(reduction: Reduction) -> tuple[float, int]:
 
 def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) -> Key:
     """Returns an occurrence's key. An unknown class is replaced if the reductions of its run agree on one."""
+    for reduction in reductions:
+        if key := _key_with_forms(occurrence, reduction):
+            return key
     if occurrence.key.trigger != triggers.UNKNOWN:
         return occurrence.key
     keys: set[Key] = set()
     for reduction in reductions:
-        if reduction.source == occurrence.outcome.number:
+        if reduction.source == occurrence.outcome.number and not reduction.needed_forms:
             keys |= {key for key in reduction.keys if key.symptom == occurrence.key.symptom}
     return keys.pop() if len(keys) == 1 else occurrence.key
+
+
+def _key_with_forms(occurrence: Occurrence, reduction: Reduction) -> Key | None:
+    """Returns the key of a reduction that needs forms, if the occurrence has used them and has its symptom."""
+    if not (reduction.schedule and reduction.needed_forms):
+        return None
+    key = Key(occurrence.key.symptom, reduction.schedule.trigger, reduction.needed_forms)
+    if reduction.was_for(occurrence):
+        return key._replace(symptom=reduction.schedule.group.primary.symptom)
+    fits_class = key.trigger == triggers.NO_FAULT or occurrence.key.trigger in (key.trigger, triggers.UNKNOWN)
+    return key if fits_class and key in reduction.keys and {*key.forms} <= {*occurrence.forms} else None
 
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
@@ -246,7 +282,7 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
     reduced_episodes: set[EpisodeOfRun] = set()
     reduced_episodes_by_key: dict[Key, set[EpisodeOfRun]] = defaultdict(set)
     for occurrence in occurrences_in(outcomes):
-        if any(reduction.was_for(occurrence) for reduction in reductions):
+        if any(reduction.was_for(occurrence) and not reduction.needed_forms for reduction in reductions):
             reduced_episodes.add(occurrence.origin)
             reduced_episodes_by_key[occurrence.key].add(occurrence.origin)
 
@@ -272,4 +308,5 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     was_tried |= any(each.schedule and each.schedule.target.recurs_as(sighting) for each in reductions)
     has_one_suspect = any(each.is_alone and each.after == occurrence.after for each in occurrence.listed.suspects)
     turn = reductions_under(occurrence.heading, reductions)
-    return turn, sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect
+    has_known_forms = any(each.needed_forms and {*each.needed_forms} <= {*occurrence.forms} for each in reductions)
+    return has_known_forms, turn, sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect

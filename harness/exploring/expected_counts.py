@@ -83,5 +83,6 @@ def _covered_findings(outcome: Outcome, pattern: str) -> list[Finding]:
 
 def _key_of(finding: Finding, pattern: str, system: str) -> _FailureKey:
     after = {circumstance for circumstances in finding.after for circumstance in circumstances}
-    match = matching_pattern(replace(finding.failure, system=system), finding.text, [pattern], after)
+    forms = {name for _, used in finding.forms for name in used}
+    match = matching_pattern(replace(finding.failure, system=system), finding.text, [pattern], after, forms)
     return _FailureKey(finding.id, failure_title(finding.failure), matched=bool(match))

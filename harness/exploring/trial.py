@@ -99,6 +99,11 @@ class Finding(msgspec.Struct, frozen=True, omit_defaults=True):
     hides_others: bool = msgspec.field(default=False, name="spoils")
     """True if it kept the run from showing other failures."""
     has_leader: bool | None = None
+    forms: tuple[tuple[tuple[str, ...], tuple[str, ...]], ...] = ()
+    """If the client has forms: the different pairs of an anomaly's circumstances and the forms that it used."""
+
+    def forms_after(self, after: tuple[str, ...]) -> list[tuple[str, ...]]:
+        return [used for circumstances, used in self.forms if circumstances == after] or [()]
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.failure.id)

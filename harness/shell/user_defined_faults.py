@@ -10,6 +10,8 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.harness.plugins.forms import Unsupported
+from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.fault_outcomes import Done
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError
@@ -119,6 +121,8 @@ async def call_method(
                 result = await session.call_hook(method, timeout_s, **arguments)
             else:
                 result = await getattr(session, method)(**arguments)
+    except Unsupported as error:
+        raise FaultError(f"{label}: {error}", Done.NOTHING, Obstacle.UNSUPPORTED) from error
     except Definite as error:
         raise FaultError(f"{label}: {_describe(error)}", Done.NOTHING) from error
     except Exception as error:

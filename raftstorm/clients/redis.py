@@ -227,7 +227,7 @@ class Redis(Client):
                     self._connections.pop(address).disconnect()  # discards an open MULTI
                 raise _classified(error, is_first=is_first) from error
             record_response("(nil)" if reply is None else reply)
-            if expected and str(_only(reply)) != names.get(expected, expected):
+            if expected and _flat(reply) != names.get(expected, expected):
                 raise Indefinite(f"unexpected-reply: {words[0]} returned {reply}")
         return replies[-1]
 
@@ -288,6 +288,8 @@ class Redis(Client):
 
     @fault(effects=[], target="leader", opt_in=True)
     def switchover(self) -> bool:
+        if len(self.nodes) == 1:
+            raise Unsupported("there is no replica")
         if self._is_cluster:
             own = self.command("CLUSTER", "MYID")
             replicas = [fields[1].partition("@")[0] for fields in self._members().values() if fields[3] == own]
@@ -315,7 +317,7 @@ class Redis(Client):
         try:
             return self.command(*words, address=address)
         except exceptions.ResponseError as error:
-            raise Definite(str(error)) from error
+            raise (Unsupported if _UNSUPPORTED.search(str(error)) else Definite)(str(error)) from error
 
 
 @cache
@@ -344,6 +346,10 @@ def _without_errors(reply: Any) -> Any:
         if isinstance(item, Exception):
             raise item
     return reply
+
+
+def _flat(reply: Any) -> str:
+    return ",".join(map(_flat, reply)) if isinstance(reply, list) else str(reply)
 
 
 def _only(reply: Any) -> Any:

@@ -77,7 +77,8 @@ REGISTERS: Final = {
         "hpersist":         f"{_EXPIRING_FIELD}; HPERSIST T FIELDS 1 f => 1; RENAME T K",
         "hexpire-extended": f"{_EXPIRING_FIELD}; HEXPIRE T LONG FIELDS 1 f => 1; RENAME T K",
         "hincrby-expired":  f"{_EXPIRED_FIELD}; HINCRBY T f V => V; RENAME T K",
-        "hsetex-expired":   f"{_EXPIRED_FIELD}; HSETEX T FNX KEEPTTL FIELDS 1 f V => 1; RENAME T K",
+        "hsetex-expired":   f"{_EXPIRED_FIELD}; MULTI; HPTTL T FIELDS 1 f; HSETEX T KEEPTTL FIELDS 1 f V; "
+                            "EXEC => -2,1; RENAME T K",
     }, remove="HDEL K f"),
     **_forms("ZSCORE K m", {
         "zadd":             "ZADD K V m",

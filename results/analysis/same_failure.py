@@ -13,6 +13,7 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
+from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.checkers.cluster.silences import HAS_LEADER
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import (
@@ -53,6 +54,8 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
     """True if the value that the anomaly calls lost was read again."""
     has_leader: bool | None = None
     """Whether a node claimed to lead during an outage, if that is known."""
+    forms: tuple[str, ...] = ()
+    """The client's forms that its operations used. It need not depend on them."""
 
     @property
     def harm(self) -> str:
@@ -70,6 +73,8 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
         if second.pattern and not first.pattern:  # an expected failure cannot stand in for an unexpected one
             return False
         if self.classes and other.classes and set(self.classes).isdisjoint(other.classes):
+            return False
+        if first.forms and second.forms and first.forms != second.forms:
             return False
         if first.rule and second.rule:  # a violated invariant, or the site of a crash, says more than the harm
             return first.has_name_of(second)
@@ -94,6 +99,8 @@ class Sighting(msgspec.Struct, frozen=True, omit_defaults=True):
 
     def is_obscured_by(self, other: Sighting) -> bool:
         """Returns True if `other` has this harm without any fault. No run can then show that this one needs a fault."""
+        if not {*other.forms, *other.failure.forms} <= {*self.forms}:  # a run can do without those
+            return False
         return other.classes == (triggers.NO_FAULT,) != self.classes and replace(self, classes=()).recurs_as(other)
 
     @property
@@ -137,7 +144,7 @@ def sightings_in(verdict: AnyVerdict) -> dict[Sighting, list[int]]:
         anomaly = stored.anomalies[position]
         classes = classes_in(triggers.circumstances_of(anomaly))
         sighting = Sighting(
-            replace(symptom, system=""), classes, "returned_ns" in anomaly.details, has_leader([anomaly])
+            replace(symptom, system=""), classes, "returned_ns" in anomaly.details, has_leader([anomaly]), forms_of(anomaly)
         )
         sightings.setdefault(sighting, []).append(position)
     for sighting, positions in list(sightings.items()):

@@ -6,18 +6,23 @@ are read from the file for the few operations that show an anomaly, and stored i
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterator, Sequence
+from collections import Counter
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.responses import is_write
 from raftstorm.checkers.coverage.gaps import list_names
-from raftstorm.checkers.events import EventWithRequests
+from raftstorm.checkers.events import EventType, EventWithRequests
 from raftstorm.checkers.history import Operation
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 from raftstorm.results.storage.untrusted_values import listing, mappings, number, plain
+
+if TYPE_CHECKING:
+    from raftstorm.results.model.run_model import RunModel
 
 FORMS: Final = "forms"
 """The detail of an anomaly that lists the forms of its operations, except the plain ones."""
@@ -35,9 +40,10 @@ def read_completions(history: Path, operations: Collection[Operation]) -> dict[i
 
 
 def with_requests(
-    verdict: dict[str, Any], history: Path, operations: Sequence[Sequence[Operation]], plain_forms: Collection[str]
+    verdict: dict[str, Any], history: Path, run: RunModel, plain_forms: Collection[str]
 ) -> dict[str, Any]:
-    """Adds the details FORMS and REQUESTS to a verdict's anomalies. `operations` has those of each anomaly."""
+    """Adds the details FORMS and REQUESTS to a verdict's anomalies."""
+    operations = [_with_update(run.operations_at(each["operations"]), run) for each in verdict["anomalies"]]
     completions = read_completions(history, [op for own in operations for op in own])
     anomalies = []
     for anomaly, own in zip(verdict["anomalies"], operations, strict=True):
@@ -51,6 +57,18 @@ def with_requests(
     return verdict | {"anomalies": anomalies}
 
 
+def _with_update(operations: Sequence[Operation], run: RunModel) -> Sequence[Operation]:
+    """Reads alone can contradict each other, but a reader also needs the request that wrote what they differ in."""
+    if not operations or operations[0].key is None or any(map(is_write, operations)):
+        return operations
+    first, *others = sorted(operations, key=lambda op: op.invoked)
+    updates = [op for op in run.on_key(first.key) if is_write(op) and op.outcome is not EventType.FAIL]
+    updates = [op for op in updates if op.invoked < first.returned]
+    later = listing(others[-1].value) if others else []
+    values = [first.value, *(element for element in listing(first.value) if element not in later)]
+    return [*([op for op in updates if op.invoke.value in values] or updates)[-1:], *operations]
+
+
 def _rows(event: EventWithRequests) -> Iterator[dict[str, Any]]:
     for request in event.requests:
         yield {"process": event.process, "node": event.served_by or event.node, **msgspec.to_builtins(request)}
@@ -58,6 +76,16 @@ def _rows(event: EventWithRequests) -> Iterator[dict[str, Any]]:
 
 def forms_of(anomaly: StoredAnomaly) -> tuple[str, ...]:
     return tuple(plain(name, 60) for name in listing(anomaly.details.get(FORMS)))
+
+
+def forms_by_use(anomalies: Iterable[Sequence[str]]) -> list[str]:
+    """Takes the forms of each anomaly, and returns them with the most frequent first."""
+    return [name for name, _ in Counter(name for forms in anomalies for name in forms).most_common()]
+
+
+def with_forms_text(names: Sequence[str]) -> str:
+    """Returns a suffix such as " with form upsert", which a pattern of `--expected` accepts too."""
+    return f" with form{'s' if len(names) > 1 else ''} {plain('+'.join(names), 400)}" if names else ""
 
 
 def describe_forms(names: Sequence[str]) -> str:

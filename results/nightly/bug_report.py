@@ -17,6 +17,7 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
+from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
 from raftstorm.checkers.cluster.fault_intervals import PRECISE_NS
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import LOAD, EventType
@@ -102,12 +103,13 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
     # Any other cause only repeats the events.
     is_informative = {Harm.WRONG_DATA: cause.is_known, Harm.CRASH: False}.get(harm_of(failure), True)
     return [
-        "# " + escape(f"{system}: {found.title} {triggers.describe(circumstance) if circumstance else ''}"),
+        "# " + escape(f"{system}: {found.title}{with_forms_text(failure.forms)} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
         *_section("Setup", [_bullets(_setup(evidence))]),
         *_section("Steps", _steps(anomaly, evidence)),
         *_section("Expected behaviour", _expected(failure, verdict, evidence)),
         *_section("Observed behaviour", [*_observed(found, anomaly, is_informative), *_errors(anomaly, evidence)]),
+        *_section("What the clients sent", _sent(failure, anomaly)),
         *_section("Logs", [*_limited(_logs(anomaly, cause, evidence)), stacks]),
         *_section("Reproducing it", _reproduction(folder, evidence)),
     ]
@@ -261,6 +263,15 @@ def _observed(found: Headline, anomaly: StoredAnomaly, has_explanation: bool) ->
     if has_explanation and found.cause:
         yield escape(f"The run also shows this: {found.cause_text}.")
     yield from (escape(f"{caveat}.") for caveat in (*found.caveats, *found.limitations))
+
+
+def _sent(failure: Failure, anomaly: StoredAnomaly) -> Iterator[str]:
+    if forms := forms_of(anomaly):
+        yield escape(f"The test has equivalent forms of each operation, and these used {describe_forms(forms)}.")
+    if failure.forms:
+        yield escape(f"The failure did not recur without {describe_forms(failure.forms)}.")
+    if lines := request_lines(anomaly):
+        yield fenced("\n".join(_limited(lines)), "text")
 
 
 def _predicate(event: Claim) -> str:

@@ -13,6 +13,7 @@ from typing import Any, Final
 
 from tabulate import tabulate
 
+from raftstorm.results.analysis.sent_requests import request_lines
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import PENDING, READS, History, Operation
@@ -65,6 +66,8 @@ def _explain_one(
     parts = [textwrap.fill(head, columns, subsequent_indent="   "), *shown]
     if len(operations) > MAX_OPERATIONS:
         parts.append(f"   and {plural(len(operations) - MAX_OPERATIONS, 'more operation')}")
+    if requests := request_lines(anomaly):
+        parts.append(textwrap.indent("\n".join(requests), "   "))
     return "\n\n".join(parts)
 
 

@@ -14,12 +14,13 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from itertools import cycle, islice
-from math import inf
+from math import ceil, inf
 from random import Random
 from typing import Any, Final
 
 import msgspec
 
+from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
 from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.exploring.real_search import run_options
 from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY
@@ -49,6 +50,8 @@ from raftstorm.harness.world.random_streams import stream
 
 STRICT_POWER_EVERY: Final = 9
 """In one of this many runs, a power failure may lose whatever POSIX allows, and not only what Linux can."""
+FORM_SHARES: Final = (1.0, 0.7, 0.4, 0.7, 0.2)
+"""Successive runs use these shares of the client's forms. With fewer, each gets more keys and meets the others more."""
 LENGTH_S: Final = (25.0, 80.0)
 FAILOVERS_PER_RUN: Final = 15
 """A run is planned to last as long as this many failovers, within LENGTH_S. Its schedule ends it."""
@@ -105,6 +108,7 @@ class NextRun:
         script = self._compile(episodes, context, limit_s)
 
         choices |= self._workloads_and_shapes(episodes, context)
+        choices |= self._forms(choices, stream(seed, "forms"))
         choices["nemesis"] = list(script.kinds or self.space.kinds)
         return RealTrial(
             msgspec.structs.replace(self.space.plan.experiment, seed=seed),
@@ -122,6 +126,17 @@ class NextRun:
             cells=_cells(unrestricted),
             leaderless_cells=leaderless_cells,
         )
+
+    def _forms(self, choices: Mapping[str, Any], rng: Random) -> dict[str, Any]:
+        """Chooses a subset of the forms that the user allows, and a life for keys that lets the run use them all."""
+        system, entries = self.space.plan.system, self.space.plan.experiment.forms
+        names = [name for family in select_forms(system, entries).values() for name in family[1:]]
+        options: dict[str, Any] = {}
+        if (size := ceil(len(names) * FORM_SHARES[self.number % len(FORM_SHARES)])) < len(names):
+            options["forms"] = narrowed(entries, sorted(rng.sample(names, size)))
+        if "ops-per-key" in choices:
+            options["ops-per-key"] = ops_per_key(system, choices["ops-per-key"])
+        return options
 
     def is_surveying(self) -> bool:
         """Returns True until the survey is complete, or the runs fail before they can play an episode."""

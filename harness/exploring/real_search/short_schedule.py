@@ -10,6 +10,8 @@ from collections import defaultdict
 from collections.abc import Mapping, Sequence
 from statistics import mode
 
+from msgspec.structs import replace
+
 from raftstorm.checkers.fault_effects import SILENT
 from raftstorm.harness.exploring.bugs import Occurrence, occurrences_in
 from raftstorm.harness.exploring.real_shrink.search import Shrunk
@@ -27,9 +29,9 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
     common = _common_circumstances(shrunk)
     script = shrunk.schedule.script
     return ShortSchedule(
-        failure=example.group.primary,
+        failure=replace(example.group.primary, forms=shrunk.needed_forms),
         text=write_script(script) if script.faults else "",
-        options={},
+        options={"forms": list(shrunk.schedule.forms)} if shrunk.schedule.forms else {},
         size=str(shrunk.schedule),
         failed=shrunk.rate.failed,
         runs=shrunk.rate.runs,
@@ -40,8 +42,8 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         labels=dict(_labels_to_avoid(source, episode_names)) if example.finding.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
         needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in script.faults),
-        specific=None if example.failure == example.group.primary else example.failure,
-        sighting=Target(source.sighting).narrowed_to(example.sighting),
+        specific=None if example.failure == example.group.primary else replace(example.failure, forms=shrunk.needed_forms),
+        sighting=Target(source.sighting).narrowed_to(example.sighting, shrunk.needed_forms),
     )
 
 

@@ -17,6 +17,8 @@ from typing import Any, ClassVar, Final, NamedTuple, Self
 
 import msgspec
 
+from raftstorm.checkers.fault_outcomes import Obstacle
+from raftstorm.results.analysis.sent_requests import FORMS, forms_of
 from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
@@ -359,8 +361,10 @@ def _without_leader(trial: RealTrial) -> RealTrial:
 def _why_unknown(verdict: Mapping[str, Any], results: Sequence[Result]) -> tuple[tuple[str, ...], dict[str, int]]:
     """Returns the reasons for an unknown verdict, and the counts of operations and faults that were not reached.
 
-    A kind of fault that was never requested is no reason: the time limit cut it off, and a later run will have it."""
+    A kind of fault that was never requested is no reason: the time limit cut it off, and a later run will have it.
+    Neither is one that the server does not have."""
     cut_off = {row["kind"] for row in verdict["faults"] if not row["asked"]}
+    cut_off.update(kind for each in results for kind in each.details.get(Obstacle.UNSUPPORTED.value, ()))
     others = [each for each in results if not (missing := shortfalls([each])) or not cut_off.issuperset(missing)]
     return unknown_reasons(others), {name: count for name, count in shortfalls(others).items() if name not in cut_off}
 
@@ -380,6 +384,7 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
             episode=_first_suspect_episode(anomalies, trial.script),
             suspects=tuple(_suspects(anomalies, trial.script)),
             has_leader=has_leader(anomalies),
+            forms=tuple(dict.fromkeys((triggers.circumstances_of(each), forms_of(each)) for each in anomalies if FORMS in each.details)),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)

@@ -22,6 +22,8 @@ from itertools import accumulate, pairwise
 from math import ceil, inf
 from typing import Any, Final
 
+from raftstorm.harness.plugins.forms import narrowed
+from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
 from raftstorm.harness.exploring.real_shrink.episodes import (
@@ -89,6 +91,11 @@ class FaultSelection:
     """The recorded settings that it does without."""
     relaxed: bool = False
     """True if power failures that were strict lose only what ext4 or XFS can."""
+    forms: tuple[str, ...] | None = None
+    """The client's forms that it uses beside the plain ones. None stands for `Recording.suspect_forms`."""
+
+    def used_forms(self, recording: Recording) -> tuple[str, ...]:
+        return recording.suspect_forms if self.forms is None else self.forms
 
 
 def whole_run(recording: Recording) -> FaultSelection:
@@ -126,6 +133,8 @@ class Schedule:
     episodes: Sequence[ScriptedEpisode] = ()
     """What it plays, if it is made of episodes. `time_limit_s` is then an estimate that includes their waits."""
     varied: tuple[tuple[str, float], ...] = ()
+    forms: tuple[str, ...] = ()
+    """The entries of `--forms`, if the client has forms."""
 
     @property
     def options(self) -> dict[str, Any]:
@@ -133,7 +142,7 @@ class Schedule:
         # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
         limit_s = 2 * self.time_limit_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, self.time_limit_s)
         options = {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
-        return options | dict(self.varied)
+        return options | dict(self.varied) | ({"forms": list(self.forms)} if self.forms else {})
 
     @property
     def description(self) -> str:
@@ -142,6 +151,7 @@ class Schedule:
         removed = ", ".join(sorted(setting.flags for setting in self.removed))
         text = f"{self}: {faults}" if faults else str(self)
         text += "".join(f"; --{key} {value:g}" for key, value in self.varied)
+        text += f"; forms: {list_names(self.forms)}" if self.forms else ""
         return f"{text}; without {removed}" if removed else text
 
     @property
@@ -163,6 +173,8 @@ class Schedule:
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
     lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
     schedule = replace(lay_out(candidate, recording), varied=candidate.varied)
+    if recording.forms:
+        schedule = replace(schedule, forms=tuple(narrowed(recording.forms_option, candidate.used_forms(recording))))
     if candidate.relaxed:
         return replace(schedule, script=schedule.script.with_power_semantics(strict=False))
     return schedule

@@ -19,6 +19,7 @@ from math import ceil, inf
 from statistics import median
 from typing import Final, NamedTuple
 
+from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
@@ -92,6 +93,11 @@ class Recording:
     """The history ids of all power and disk faults. That of the final restart is empty."""
     failed_s: float = inf
     """When the failure first showed."""
+    forms: tuple[str, ...] = ()
+    """The client's forms that the run used, except the plain ones."""
+    suspect_forms: tuple[str, ...] = ()
+    """Those that trials use at first."""
+    forms_option: Sequence[str] = ()
 
     @property
     def other_workloads(self) -> frozenset[Setting]:
@@ -194,7 +200,12 @@ def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recordi
     points = read_crash_points(folder.path)
     operations = replay.script.operations if replay.script else ()
     options = replay.experiment.stored_options()
+    coverage = parse_metadata(run).forms
+    forms = tuple(name for name in coverage.tested if name not in coverage.plain) if coverage else ()
     return Recording(
+        forms=forms,
+        suspect_forms=target.forms if harm_of(target.failure) is Harm.WRONG_DATA else forms,
+        forms_option=replay.experiment.forms,
         faults=[
             replace(
                 fault, pinned_steps=pinned_steps(fault.id, fault.steps, frozenset(related_ids[:1]), history, points)

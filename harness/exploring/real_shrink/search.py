@@ -3,7 +3,8 @@
 A *candidate* is a part of the recorded run, and a *trial* is one run of a candidate. A candidate that fails is
 *accepted* as the smallest so far. One pass proves little, so candidates get several trials. The steps are:
 
-1. Reproduce: try guesses, such as the most suspect fault alone, until one fails. Then run once without faults.
+1. Reproduce: try guesses, such as the most suspect fault alone, until one fails. Remove the client's forms that it
+   does not need. Then run once without faults.
 2. Remove faults or episodes by delta debugging, and then each kind of fault within the episodes.
 3. Relax power failures, from losing all that POSIX allows to losing only what Linux's file systems can.
 4. Cut the schedule to the repetitions that its trials needed in order to fail, and shorten it further.
@@ -16,7 +17,7 @@ A *candidate* is a part of the recorded run, and a *trial* is one run of a candi
 from __future__ import annotations
 
 from collections import defaultdict
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import KW_ONLY, dataclass, field, replace
 from itertools import zip_longest
 from math import ceil, log
@@ -61,6 +62,9 @@ MAX_MEASUREMENTS: Final = 11
 MAX_RESTORED_PARTS: Final = 4
 """A candidate with more faults or episodes is a last resort."""
 
+GUESSES_PER_FORMS: Final = 3
+"""After this many guesses with the forms of the failure's own operations, one is tried with all forms of the run."""
+
 WATCHED_S: Final = 15.0
 """A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
 
@@ -82,6 +86,8 @@ class Shrunk(NamedTuple):
     """True if the schedule has passed with power failures that lose only what ext4 or XFS can."""
     best_of: int = 1
     """One more than the number of other candidates that were measured and found unreliable."""
+    needed_forms: tuple[str, ...] = ()
+    """The client's forms without each of which trials have passed."""
 
 
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:
@@ -139,6 +145,7 @@ class RealShrinker:
         """The subset of `_trials_of` that was run in order to measure a candidate's failure rate."""
         self._accepted: list[FaultSelection] = []
         """Candidates that have failed. Shrinking goes on from the last, which is `_smallest`."""
+        self._needed_forms: tuple[str, ...] = ()
 
     def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
@@ -156,6 +163,7 @@ class RealShrinker:
         passed_with_relaxed_power = False
         try:
             if self._reproduce():
+                self._remove_forms()
                 self._try_without_faults()
                 self._remove_faults()
                 self._remove_kinds()
@@ -178,7 +186,8 @@ class RealShrinker:
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
         rejected = [each for each in self._measurement_trials if each != candidate and not self._is_reliable(each)]
-        return Shrunk(example.schedule, rate, example, trials, needs_strict_power, best_of=len(rejected) + 1)
+        forms = self._needed_forms if rate.failed >= rate.runs / 2 else ()
+        return Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
 
     # Accepting a candidate. Trials are skipped unless they leave time for a number of `reserved_measurements`.
 
@@ -219,7 +228,7 @@ class RealShrinker:
         """Tries the guesses until one fails, and returns whether one did."""
         self.progress.begin("reproducing")
         guesses = [*self._proposer.guesses()]
-        if not self._accept_first_failure(guesses):
+        if not self._accept_first_failure([*self._with_more_forms(guesses)]):
             return False
         self._candidate_runner.has_refused_time = False  # what was skipped so far no longer matters
         self.progress.begin("reducing faults")
@@ -229,9 +238,37 @@ class RealShrinker:
             self._accept_first_failure([guess for guess in untried if guess.pinned or self._has_fewer_faults(guess)])
         return True
 
+    def _with_more_forms(self, guesses: Sequence[FaultSelection]) -> Iterator[FaultSelection]:
+        """The operation that is to blame need not be among those that show the failure."""
+        has_others = not {*self.recording.forms} <= {*self.recording.suspect_forms}
+        for number, guess in enumerate(guesses, start=1):
+            yield guess
+            if has_others and number % GUESSES_PER_FORMS == 0:
+                yield replace(guesses[number // GUESSES_PER_FORMS - 1], forms=self.recording.forms)
+        if has_others:
+            yield replace(whole_run(self.recording), forms=self.recording.forms)
+
+    def _remove_forms(self) -> None:
+        """Removes forms by delta debugging. One counts as needed only if just the other remaining ones have passed."""
+        start = self._smallest
+        attempts = min(MAX_ATTEMPTS, len(self.trials) + 1)  # a failure that took many trials may be a rare one
+
+        def accept_fewer(_: object, subsets: Iterable[Sequence[str]]) -> int | None:
+            candidates = [replace(start, forms=tuple(subset)) for subset in subsets]
+            due = [each for turn in range(attempts) for each in candidates if len(self._trials_of[each]) <= turn]
+            accepted = self._accept_first_failure(due)
+            return candidates.index(accepted) if accepted else None
+
+        kept = minimize(start.used_forms(self.recording), accept_fewer)
+        without = {name: replace(start, forms=tuple(each for each in kept if each != name)) for name in kept}
+        for name, candidate in without.items():
+            trials = self._trials_of[candidate]
+            if _conclusive(trials) and not any(trial.reproductions for trial in trials):
+                self._needed_forms += (name,)
+
     def _try_without_faults(self) -> None:
         """The same harm without any fault is another failure, but one that the user should hear about."""
-        control = replace(without_faults(self.recording), final_restart=False, removed=self._smallest.removed)
+        control = replace(without_faults(self.recording), final_restart=False, removed=self._smallest.removed, forms=self._smallest.forms)
         is_wrong_data = harm_of(self.target.sighting.failure) is Harm.WRONG_DATA
         if self.runs_control and self.recording.needs_faults and is_wrong_data:
             list(self._candidate_runner.run_in_batches([control], [self._smallest]))
@@ -358,7 +395,7 @@ class RealShrinker:
         restored = [each for each in (*self._accepted[::-1], *self._proposer.guesses()) if _extends(each, smallest)]
         if not self._fails_often(smallest):
             larger = self._remedies_first(larger, restored)
-        finalists = list(dict.fromkeys(larger))[:MAX_MEASUREMENTS]
+        finalists = list(dict.fromkeys(replace(each, forms=smallest.forms) for each in larger))[:MAX_MEASUREMENTS]
         for candidate, fallback in zip_longest(finalists, finalists[1:]):
             is_too_short = fallback and candidate.repeats < self._needed_repeats(candidate)
             is_needless = candidate in restored and any(map(self._fails_often, self._measurement_trials))

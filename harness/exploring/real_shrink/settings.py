@@ -5,10 +5,11 @@ from __future__ import annotations
 from collections.abc import Collection
 from typing import Any, Final, NamedTuple
 
+from raftstorm.harness.plugins.forms import ops_per_key
 from raftstorm.harness.plugins.system import System
 from raftstorm.harness.run.config.experiment import FAULTS, LOAD, OPTIONS, Experiment, option_flags
 
-FIXED: Final = frozenset({"nemesis", "nemesis-interval", "schedule", "schedule-shape", "final-restart", "read-mode"})
+FIXED: Final = frozenset({"nemesis", "nemesis-interval", "schedule", "schedule-shape", "final-restart", "read-mode", "forms"})
 """These are never removed. The read mode decides which guarantee is checked, and a candidate sets the others."""
 
 
@@ -33,6 +34,8 @@ def settings_of(experiment: Experiment, system: System, workload: str) -> list[S
         others = [name for name in experiment.workload if name != workload]
         settings += [Setting("workload", f"--workload {name}", name) for name in others]
     given, defaults = experiment.stored_options(), Experiment().stored_options()
+    if ops_per_key(system, defaults["ops-per-key"]) != defaults["ops-per-key"]:  # the system has its own default
+        defaults["ops-per-key"] = experiment.ops_per_key
     for key, option in OPTIONS.items():
         if option.heading in (LOAD, FAULTS) and key not in FIXED and given[key] != defaults[key]:
             settings.append(Setting(key, " ".join(option_flags(option, given[key]))))

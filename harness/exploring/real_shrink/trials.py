@@ -42,19 +42,20 @@ class Target(NamedTuple):
             each.group: each for expected in (False, True) for each in occurrences_in([outcome], expected=expected)
         }
         shown = [
-            occurrence._replace(listed=finding, after=after)
+            occurrence._replace(listed=finding, after=after, forms=forms)
             for group, occurrence in groups.items()
             for finding in (*outcome.findings, *outcome.expected)
             if finding.failure in group.symptoms
             for after in finding.after or [()]
+            for forms in finding.forms_after(after)
         ]
         same = [each for each in shown if self.sighting.recurs_as(each.sighting)]
         return sorted(same, key=lambda each: (each.failure != self.sighting.failure, len(each.sighting.classes)))
 
-    def narrowed_to(self, shown: Sighting) -> Sighting:
-        """Returns a reproduction without the classes of fault that the original did not have."""
+    def narrowed_to(self, shown: Sighting, forms: tuple[str, ...] = ()) -> Sighting:
+        """Returns a reproduction without the classes of fault that the original did not have, and with its forms."""
         shared = tuple(each for each in shown.classes if each in self.sighting.classes)
-        return msgspec.structs.replace(shown, classes=shared or shown.classes)
+        return msgspec.structs.replace(shown, failure=msgspec.structs.replace(shown.failure, forms=forms), classes=shared or shown.classes)
 
 
 class Rate(NamedTuple):
@@ -115,11 +116,11 @@ def copy_as_run(trial: FinishedTrial, path: Path, kept_for: Sighting | None = No
 
 
 def keep_as_test(
-    folder: RunFolder, trial: FinishedTrial, target: Target, rate: Rate, caveat: str | None = None, *, best_of: int = 1
+    folder: RunFolder, trial: FinishedTrial, target: Target, rate: Rate, caveat: str | None = None, *, best_of: int = 1, forms: tuple[str, ...] = ()
 ) -> None:
     """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
     run, schedule = folder.run(), trial.schedule
-    sighting = target.narrowed_to(trial.reproductions[0].sighting)
+    sighting = target.narrowed_to(trial.reproductions[0].sighting, forms)
     tally = Tally(rate.failed, rate.runs)
     unmeasured = baseline_of(sighting, run, folder.verdict() or {})
     baseline = msgspec.to_builtins(msgspec.structs.replace(unmeasured, rate=tally, best_of=best_of))
@@ -140,7 +141,7 @@ def keep_as_test(
     write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{schedule.recipe}: {rate}"}
     folder.save_run(run | facts | {REPRODUCES: baseline, "failure_rate": str(rate)})
-    write_bug_report(folder, trial.reproductions[0].failure)
+    write_bug_report(folder, sighting.failure)
 
 
 def _option_lines(experiment: Experiment) -> Iterator[str]:

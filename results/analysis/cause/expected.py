@@ -11,6 +11,7 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
@@ -18,7 +19,7 @@ from raftstorm.results.analysis.cause.consequences import may_cause, restates
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, ROUNDING_NS, from_simulator
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
-from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.expected_patterns import matching_pattern, named_forms
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
 from raftstorm.results.analysis.triggers import circumstances_of
 from raftstorm.results.storage.claims import Cause
@@ -61,7 +62,7 @@ def _split(cause: Cause, covered: Set[int], verdict: StoredVerdict, evidence: Ev
 
 
 def _covered(verdict: StoredVerdict, patterns: Sequence[str], system: str, evidence: Evidence) -> dict[int, str]:
-    """Maps the position of each covered anomaly to its pattern. The first of the three rules that applies wins."""
+    """Maps the position of each covered anomaly to its pattern. The first of the four rules that applies wins."""
     run = {"options": {"system": system}}  # all that a signature needs of run.json
     failures = signatures(run, verdict)
     groups = failure_groups(run, verdict)
@@ -88,6 +89,22 @@ def _covered(verdict: StoredVerdict, patterns: Sequence[str], system: str, evide
         for position, failure in failures.items():
             if _may_follow(failures[known], times[known], failure, times[position]):
                 covered.setdefault(position, pattern)
+    return _covered_by_forms(verdict, failures, patterns) | covered
+
+
+def _covered_by_forms(verdict: StoredVerdict, failures: dict[int, Failure], patterns: Sequence[str]) -> dict[int, str]:
+    """Rule 4: a pattern that names forms covers its anomalies, and the others with those forms on the same keys."""
+    covered: dict[int, str] = {}
+    of_key: dict[str | None, str] = {}
+    for position, failure in failures.items():
+        anomaly = verdict.anomalies[position]
+        own = [pattern for pattern in patterns if named_forms(pattern, forms_of(anomaly))]
+        if pattern := matching_pattern(failure, _message(anomaly), own, circumstances_of(anomaly), forms_of(anomaly)):
+            covered[position] = of_key[anomaly.key] = pattern
+    for position, anomaly in enumerate(verdict.anomalies):
+        required = named_forms(pattern := of_key.get(anomaly.key, ""), forms_of(anomaly))
+        if anomaly.key is not None and required and {*required} <= {*forms_of(anomaly)}:
+            covered.setdefault(position, pattern)
     return covered
 
 

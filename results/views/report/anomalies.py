@@ -8,6 +8,7 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
+from raftstorm.results.analysis.sent_requests import REQUESTS, forms_of, request_lines
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.raft_invariants import INVARIANTS
@@ -55,6 +56,8 @@ class AnomalyView:
     """The dependency cycle of a transactional anomaly."""
     faults: Sequence[Fault] = ()
     leaders: Sequence[RolePeriod] = ()
+    forms: Sequence[str] = ()
+    requests: Sequence[str] = ()
 
     @property
     def jump(self) -> str:
@@ -149,8 +152,10 @@ def _describe(
         text=plain(anomaly.text, 4000),
         key=None if anomaly.key is None else plain(anomaly.key, 80),
         checker=plain(anomaly.checker, 80),
-        details={plain(name, 60): value for name, value in anomaly.details.items() if is_flat(value)},
+        details={plain(name, 60): value for name, value in anomaly.details.items() if name != REQUESTS and is_flat(value)},
         operations=operations,
+        forms=forms_of(anomaly),
+        requests=request_lines(anomaly),
         unknown_operations=sum(1 for index in anomaly.operations if not model.operations_at([index])),
         cycle=draw_cycle(anomaly.details) if drawn else None,
     )
