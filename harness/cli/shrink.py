@@ -11,7 +11,6 @@ from typing import Any, Final, NoReturn
 import click
 import msgspec
 
-from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import node_loader
@@ -43,6 +42,7 @@ from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
 from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, create, find
@@ -238,7 +238,15 @@ def shrink_real(
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
                 path.replace(folder.path / path.name)
-            keep_as_test(folder, shrunk.example, shrinker.target, shrunk.rate, shrinker.caveat, best_of=shrunk.best_of, forms=shrunk.needed_forms)
+            keep_as_test(
+                folder,
+                shrunk.example,
+                shrinker.target,
+                shrunk.rate,
+                shrinker.caveat,
+                best_of=shrunk.best_of,
+                forms=shrunk.needed_forms,
+            )
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     for other, path in others.items():

@@ -20,7 +20,6 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from raftstorm.results.analysis.sent_requests import describe_forms, forms_by_use
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.replay.planning import SCHEDULE
 from raftstorm.harness.exploring.bugs import CARRIED_OVER, Bug, Occurrence, Reduction, list_bugs
@@ -39,6 +38,7 @@ from raftstorm.results.analysis.failure_signature import (
     failure_title,
 )
 from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.sent_requests import describe_forms, forms_by_use
 from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
 from raftstorm.results.nightly.bug_report import explained_alone, read_evidence
 from raftstorm.results.nightly.journal_entry import ShortSchedule
@@ -99,7 +99,9 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     @property
     def also_as(self) -> str:
         """Names the symptoms other than the first, if there are any."""
-        without_class = [replace(symptom, trigger="", forms=()) for symptom in self.group.symptoms]  # the heading has the class
+        without_class = [
+            replace(symptom, trigger="", forms=()) for symptom in self.group.symptoms
+        ]  # the heading has the class
         titles = dict.fromkeys(map(failure_title, without_class))
         others = list(titles)[1:]
         return f"also as {', '.join(others)}" if others else ""
@@ -417,4 +419,7 @@ def _common_circumstance(bug: Bug, failure: Failure) -> str:
 
 
 def _is_covered(bug: Bug, patterns: Sequence[str]) -> bool:
-    return any(matching_pattern(each.group.primary, each.group.text, patterns, each.after, each.forms) for each in bug.occurrences)
+    return any(
+        matching_pattern(each.group.primary, each.group.text, patterns, each.after, each.forms)
+        for each in bug.occurrences
+    )

@@ -119,7 +119,9 @@ def _by_forms(occurrence: Occurrence, symptoms: Sequence[Finding]) -> Iterator[O
     """Yields an occurrence for each set of forms that its anomalies used, since each may be another bug."""
     with_forms = [occurrence.finding, *(each for each in symptoms if each.forms)]
     for forms in dict.fromkeys(used for each in with_forms for used in each.forms_after(occurrence.after)):
-        first, *others = (each for each in (occurrence.finding, *symptoms) if forms in each.forms_after(occurrence.after))
+        first, *others = (
+            each for each in (occurrence.finding, *symptoms) if forms in each.forms_after(occurrence.after)
+        )
         yield occurrence._replace(listed=_clearest(first, others), forms=forms)
 
 
@@ -248,13 +250,13 @@ def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) ->
 
 def _key_with_forms(occurrence: Occurrence, reduction: Reduction) -> Key | None:
     """Returns the key of a reduction that needs forms, if the occurrence has used them and has its symptom."""
-    if not (reduction.schedule and reduction.needed_forms):
+    if not (reduction.schedule and reduction.needed_forms and {*reduction.needed_forms} <= {*occurrence.forms}):
         return None
     key = Key(occurrence.key.symptom, reduction.schedule.trigger, reduction.needed_forms)
     if reduction.was_for(occurrence):
         return key._replace(symptom=reduction.schedule.group.primary.symptom)
     fits_class = key.trigger == triggers.NO_FAULT or occurrence.key.trigger in (key.trigger, triggers.UNKNOWN)
-    return key if fits_class and key in reduction.keys and {*key.forms} <= {*occurrence.forms} else None
+    return key if fits_class and key in reduction.keys else None
 
 
 def rank(failure: Failure, schedule: ShortSchedule | None) -> tuple[object, ...]:
@@ -282,7 +284,7 @@ def waiting_for_reduction(outcomes: Sequence[Outcome], reductions: Sequence[Redu
     reduced_episodes: set[EpisodeOfRun] = set()
     reduced_episodes_by_key: dict[Key, set[EpisodeOfRun]] = defaultdict(set)
     for occurrence in occurrences_in(outcomes):
-        if any(reduction.was_for(occurrence) and not reduction.needed_forms for reduction in reductions):
+        if any(each.was_for(occurrence) and not _key_with_forms(occurrence, each) for each in reductions):
             reduced_episodes.add(occurrence.origin)
             reduced_episodes_by_key[occurrence.key].add(occurrence.origin)
 

@@ -10,11 +10,10 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.plugins.forms import Unsupported
-from raftstorm.checkers.fault_outcomes import Obstacle
-from raftstorm.checkers.fault_outcomes import Done
+from raftstorm.checkers.fault_outcomes import Done, Obstacle
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError
+from raftstorm.harness.plugins.forms import Unsupported
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Indefinite, System

@@ -1,8 +1,9 @@
-"""Patterns for known failures, as given to `--expected`: a name, and optionally a circumstance and a text.
+"""Patterns for known failures, as given to `--expected`: a name, and optionally a circumstance, forms and a text.
 
 votes-are-durable-first
 etcd: lock held twice
 queue: lost after a failover
+stale read with form hpersist
 Crash freedom containing progress.c:213
 """
 
@@ -19,12 +20,14 @@ from raftstorm.checkers.raft_invariants import INVARIANTS, invariant_title
 from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.results.analysis.cause.direct_violations import CRASH, NODE_FAILED, SIMULATION
 from raftstorm.results.analysis.failure_signature import Failure, failure_title, kind_title
+from raftstorm.results.analysis.sent_requests import with_forms_text
 from raftstorm.results.analysis.triggers import FAULT, NO_FAULT, describe
 
 MAX_TEXT: Final = 80
 """A printed pattern has only the first clause of a longer error."""
 _WORD: Final = re.compile(r"[^\W_]+")
 _CONTAINING: Final = re.compile(r"\s+containing(?:\s+|$)")
+_WITH_FORMS: Final = re.compile(r"(?:^|\s)with\s+forms?\s+([\w.+-]+)")
 _AFTER: Final = re.compile(r"(.*\S)\s+after\s+(?:an?\s+)?(\S.*)", re.DOTALL)
 
 
@@ -36,17 +39,33 @@ def split_pattern(pattern: str) -> tuple[str, str | None]:
 
 def split_name(name: str) -> tuple[str, str | None]:
     """Returns what a pattern's name says about the failure, and the circumstance that it must have (triggers.py)."""
+    name = _WITH_FORMS.sub("", name)
     found = _AFTER.fullmatch(name.strip())
     return (found[1], " ".join(found[2].lower().split())) if found else (name, None)
 
 
-def matching_pattern(failure: Failure, message: str, patterns: Iterable[str], after: Collection[str] = ()) -> str:
-    """Returns the first pattern that matches a failure with this message and these circumstances, or else ""."""
+def named_forms(pattern: str, used: Collection[str] = ()) -> list[str]:
+    """Returns the forms that a pattern requires. The name of a `used` form is a pattern by itself."""
+    name = split_pattern(pattern)[0].strip()
+    if found := _WITH_FORMS.search(name):
+        return found[1].split("+")
+    return [name] if name in used else []
+
+
+def matching_pattern(
+    failure: Failure, message: str, patterns: Iterable[str], after: Collection[str] = (), forms: Collection[str] = ()
+) -> str:
+    """Returns the first pattern that matches a failure with this message, circumstances and forms, or else ""."""
+    used = {*forms, *failure.forms}
     for pattern in patterns:
         name, text = split_pattern(pattern)
+        if not used.issuperset(required := named_forms(pattern, used)):
+            continue
+        name = _WITH_FORMS.sub("", name)
         symptom, circumstance = split_name(name)
         # The whole name is tried first, because that of an invariant or of an anomaly may contain the word "after".
         is_meant = is_named(failure, name) or (circumstance in after and is_named(failure, symptom))
+        is_meant |= bool(required) and name.strip() in ("", *required)
         if is_meant and (text is None or _contains(f"{message} {failure.site} {failure.certain_site}", text)):
             return pattern
     return ""
@@ -58,6 +77,8 @@ def narrowest_pattern(failure: Failure, circumstance: str) -> str:
     parts = [invariant_title(failure.rule) if failure.rule else name]
     if circumstance:
         parts.append(describe(circumstance))
+    if failure.forms:
+        parts.append(with_forms_text(failure.forms).strip())
     if failure.site:
         parts.append(f"containing {short_error(failure.site, MAX_TEXT)}")
     return " ".join(parts)
@@ -66,7 +87,7 @@ def narrowest_pattern(failure: Failure, circumstance: str) -> str:
 def no_fault_warning(pattern: str, circumstances: Collection[str], label: str = "warning") -> str | None:
     """Warns if a pattern that names no circumstance has covered a failure that came after no fault."""
     name, text = split_pattern(pattern)
-    if NO_FAULT not in circumstances or split_name(name)[1] == NO_FAULT:
+    if NO_FAULT not in circumstances or split_name(name)[1] == NO_FAULT or named_forms(pattern):
         return None
     narrower = f"{name} {describe(FAULT)}" + (f" containing {text}" if text else "")
     return f"{label}: {pattern!r} also hides a failure without any fault. {narrower!r} would not."

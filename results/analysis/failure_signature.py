@@ -46,6 +46,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
     crash_error,
     first_words,
 )
+from raftstorm.results.analysis.sent_requests import forms_of, with_forms_text
 from raftstorm.results.analysis.triggers import (
     CLASSES,
     MISSED_DELETE,
@@ -112,6 +113,8 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     """True if the crash kept its server from ever starting again. It does not tell two failures apart."""
     trigger: str = ""
     """The class of fault that it needs (triggers.py). Only the bugs of a search have one."""
+    forms: tuple[str, ...] = ()
+    """The client's forms without which it did not recur. Only a reduced bug has any."""
 
     def __post_init__(self) -> None:
         msgspec.structs.force_setattr(self, "id", self.rule or ":".join(filter(None, (self.workload, self.kind))))
@@ -128,7 +131,8 @@ class Failure(msgspec.Struct, frozen=True, order=True):
     def _details_agree(self, other: Failure) -> bool:
         is_same_exit = self.site == other.certain_site or self.certain_site == other.site
         sites_agree = is_same_exit or _agree(self._known_site, other._known_site)
-        return sites_agree and _triggers_agree(self.trigger, other.trigger)
+        forms_agree = _agree("+".join(self.forms), "+".join(other.forms))
+        return sites_agree and forms_agree and _triggers_agree(self.trigger, other.trigger)
 
     def is_other_crash_than(self, other: Failure) -> bool:
         """Returns True if two crashes differ in more than a reworded message or moved code can explain."""
@@ -157,8 +161,8 @@ class Failure(msgspec.Struct, frozen=True, order=True):
 
     @property
     def name_key(self) -> tuple[str, ...]:
-        """The name, with the crash site and the trigger if they are known."""
-        return (*self._name, *filter(None, (self.site, self.trigger)))
+        """The name, with the crash site, the trigger and the forms if they are known."""
+        return (*self._name, *filter(None, (self.site, self.trigger)), *self.forms)
 
     @property
     def _name(self) -> tuple[str, ...]:
@@ -296,6 +300,7 @@ class FailureGroup:
 def failure_title(signature: Failure) -> str:
     """Returns a short name such as `stale read`, `"Vote persistence" violated` or `cannot restart: bad checksum`."""
     trigger = f" ({plain(signature.trigger, 80)})" if signature.trigger else ""
+    trigger = with_forms_text(signature.forms) + trigger
     if signature.site:
         site = plain(signature.site, 400).removeprefix("was ")
         short = short_error(site, MAX_TITLE_CHARACTERS)
@@ -438,7 +443,7 @@ def titles(verdict: StoredVerdict) -> dict[int, str]:
 def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFailure]:
     """Returns the anomalies with a symptom by their positions, the clearest first.
 
-    If some have the wanted class of trigger, the others are left out. Only the clearest of a cause keeps its text."""
+    If some have the wanted trigger or forms, the others are left out. Only the clearest of a cause keeps its text."""
     clearest = {position for cause in verdict.causes for position in cause.anomalies[:1]}
     examples, of_class = {}, {}
     for observed, _, _, position in _anomalies({}, verdict):
@@ -449,7 +454,8 @@ def examples_of(wanted: Failure, verdict: StoredVerdict) -> dict[int, ObservedFa
             examples[position] = observed if position in clearest else unexplained
             if class_of(circumstances_of(anomaly)) == wanted.trigger:
                 of_class[position] = examples[position]
-    return of_class or examples
+    found = of_class or examples
+    return {at: each for at, each in found.items() if {*wanted.forms} <= {*forms_of(verdict.anomalies[at])}} or found
 
 
 def texts_by_failure(run: Mapping[str, Any], verdict: AnyVerdict) -> dict[Failure, list[str]]:

@@ -13,7 +13,6 @@ from typing import Final
 import msgspec
 from msgspec.structs import replace
 
-from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.checkers.cluster.silences import HAS_LEADER
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import (
@@ -27,6 +26,7 @@ from raftstorm.results.analysis.failure_signature import (
     harm_of,
     signatures,
 )
+from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, plain
 
@@ -144,7 +144,11 @@ def sightings_in(verdict: AnyVerdict) -> dict[Sighting, list[int]]:
         anomaly = stored.anomalies[position]
         classes = classes_in(triggers.circumstances_of(anomaly))
         sighting = Sighting(
-            replace(symptom, system=""), classes, "returned_ns" in anomaly.details, has_leader([anomaly]), forms_of(anomaly)
+            replace(symptom, system=""),
+            classes,
+            "returned_ns" in anomaly.details,
+            has_leader([anomaly]),
+            forms_of(anomaly),
         )
         sightings.setdefault(sighting, []).append(position)
     for sighting, positions in list(sightings.items()):

@@ -17,7 +17,6 @@ from typing import Any, Final
 
 from msgspec.structs import replace
 
-from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
 from raftstorm.checkers.cluster.fault_intervals import PRECISE_NS
 from raftstorm.checkers.counterexample import join_and
 from raftstorm.checkers.events import LOAD, EventType
@@ -34,6 +33,7 @@ from raftstorm.results.analysis.cause.formatting import describe_operation, form
 from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
+from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
@@ -98,12 +98,13 @@ def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
     system = mapping(evidence.run.get("system")).get("name") or evidence.options.get("system")
     circumstance = triggers.narrowest(triggers.circumstances_of(anomaly))
     cause = verdict.causes[0] if verdict.causes else Cause(rule="", text="", claims=())
+    title = found.title + with_forms_text(failure.forms)
     has_stacks = any(folder.path.glob(f"nodes/*/{STACKS}"))
     stacks = f"The reporter has each server's threads and connections, in nodes/NAME/{STACKS}." if has_stacks else ""
     # Any other cause only repeats the events.
     is_informative = {Harm.WRONG_DATA: cause.is_known, Harm.CRASH: False}.get(harm_of(failure), True)
     return [
-        "# " + escape(f"{system}: {found.title}{with_forms_text(failure.forms)} {triggers.describe(circumstance) if circumstance else ''}"),
+        "# " + escape(f"{system}: {title} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
         *_section("Setup", [_bullets(_setup(evidence))]),
         *_section("Steps", _steps(anomaly, evidence)),

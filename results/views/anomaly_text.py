@@ -13,13 +13,13 @@ from typing import Any, Final
 
 from tabulate import tabulate
 
-from raftstorm.results.analysis.sent_requests import request_lines
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import PENDING, READS, History, Operation
 from raftstorm.checkers.linearizability.actions import NotARegister
 from raftstorm.checkers.linearizability.versioned_values import without_versions
 from raftstorm.checkers.operations.operation import REGISTER_UPDATES
+from raftstorm.results.analysis.sent_requests import request_lines
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views.formatting import label, seconds_text

@@ -15,6 +15,7 @@ from raftstorm.results.analysis.cause.direct_violations import (
 )
 from raftstorm.results.analysis.cause.log_messages import log_message
 from raftstorm.results.analysis.failure_signature import amount_of, brief_text, failure_groups, kind_title, titles
+from raftstorm.results.analysis.sent_requests import forms_of, request_lines
 from raftstorm.results.analysis.triggers import MISSED_DELETE, UNACKNOWLEDGED
 from raftstorm.results.storage.claims import CAVEAT, FRAME, LIMITATION, REDUCED, Cause, Claim
 from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, StoredVerdict, decode_verdict
@@ -44,6 +45,8 @@ class Headline:
     excerpt: Sequence[Claim] = ()
     amount: str = ""
     """How often it happened, such as " (one of 226)"."""
+    forms: Sequence[str] = ()
+    requests: Sequence[str] = ()
 
     @property
     def sentence(self) -> str:
@@ -78,7 +81,13 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
     else:
         title = _headline_title(anomaly, titles(verdict)[position], key)
         text = plain(anomaly.text, 1200) if verdict.source else brief_text(anomaly)  # only a history file has a source
-    unexplained = Headline(title + expected, text, amount=amount_of(anomaly, verdict, cause))
+    unexplained = Headline(
+        title + expected,
+        text,
+        amount=amount_of(anomaly, verdict, cause),
+        forms=forms_of(anomaly),
+        requests=request_lines(anomaly),
+    )
 
     if cause is None:
         return unexplained

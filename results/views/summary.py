@@ -14,10 +14,12 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import FAILOVER, REPLICATION, Outcome, PromiseRecord
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.results.analysis.read_consistency import Mode, modes
+from raftstorm.results.analysis.sent_requests import forms_by_use, forms_of
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import tested_build
 from raftstorm.results.storage.replay_command import replay_command
@@ -142,13 +144,19 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
         yield Field("Anomaly", failure.sentence, _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
         if failure.cause and not verdict.source:  # a history file alone never reveals a cause
             yield Field("Cause", failure.cause_text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
+        if failure.forms:
+            yield Field("Forms", ", ".join(failure.forms), _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
         if is_first or verbose:
             yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
             yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])
         if verbose:
+            yield from _list("Requests", failure.requests)
             yield from _list("Details", [*filter(None, (failure.details_text, *failure.limitations, *failure.frames))])
     if len(failures) > MAX_FAILURES:
         yield Field("", f"and {plural(len(failures) - MAX_FAILURES, 'more failure')}")
+    shown = {name for failure in failures[:MAX_FAILURES] for name in failure.forms}
+    if others := forms_by_use(forms for forms in map(forms_of, verdict.anomalies) if shown.isdisjoint(forms)):
+        yield Field("Other forms", f"further anomalies used {list_names(others)}", _Priority.VERY_HIGH)
 
 
 def _checker_problems(verdict: StoredVerdict) -> Iterator[Field]:

@@ -155,7 +155,9 @@ class Reducer:
                 reduction = self._shrink(due.occurrence, shrinker)
                 trials = shrinker.trials
         if reduction.schedule or not self.progress.interrupted():  # otherwise a later session tries again
-            self._record(msgspec.structs.replace(reduction, trigger=due.occurrence.key.trigger, used_forms=due.occurrence.forms))
+            self._record(
+                msgspec.structs.replace(reduction, trigger=due.occurrence.key.trigger, used_forms=due.occurrence.forms)
+            )
 
         numbered_trials = zip(self._with_new_failures(trials, outcomes), numbers, strict=False)
         new_runs = [(template, self._store_as_run(trial, number)) for trial, number in numbered_trials]
@@ -238,7 +240,12 @@ class Reducer:
             return reduction
         with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
             keep_as_test(
-                RunFolder(shrunk.example.path), shrunk.example, shrinker.target, shrunk.rate, best_of=shrunk.best_of, forms=shrunk.needed_forms
+                RunFolder(shrunk.example.path),
+                shrunk.example,
+                shrinker.target,
+                shrunk.rate,
+                best_of=shrunk.best_of,
+                forms=shrunk.needed_forms,
             )
         run = str(shrunk.example.path.relative_to(self.store.folder))
         return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)

@@ -152,7 +152,9 @@ class Retrial:
     def _keep(self, trial: FinishedTrial, short: ShortSchedule, best_of: int) -> None:
         """Records a reproducer that still fails as a reduction, so that the search spends no time on it again."""
         rate = Rate(short.failed, short.runs)
-        keep_as_test(RunFolder(trial.path), trial, Target(short.target), rate, best_of=best_of, forms=short.failure.forms)
+        keep_as_test(
+            RunFolder(trial.path), trial, Target(short.target), rate, best_of=best_of, forms=short.failure.forms
+        )
         run = str(trial.path.relative_to(self.store.folder))
         with self.store.reductions as journal:
             journal.append(Reduction(source=trial.number, failure=short.failure, schedule=short, run=run))

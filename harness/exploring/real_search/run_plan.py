@@ -20,7 +20,6 @@ from typing import Any, Final
 
 import msgspec
 
-from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
 from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.exploring.real_search import run_options
 from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY
@@ -44,6 +43,7 @@ from raftstorm.harness.exploring.real_search.timing import (
 )
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
 from raftstorm.harness.plugins.topology import numbered_nodes
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream

@@ -42,7 +42,9 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
         labels=dict(_labels_to_avoid(source, episode_names)) if example.finding.hides_others else {},
         needs_strict_power=shrunk.needs_strict_power,
         needs_silent_drop=any((fault.exact or {}).get(SILENT) for fault in script.faults),
-        specific=None if example.failure == example.group.primary else replace(example.failure, forms=shrunk.needed_forms),
+        specific=None
+        if example.failure == example.group.primary
+        else replace(example.failure, forms=shrunk.needed_forms),
         sighting=Target(source.sighting).narrowed_to(example.sighting, shrunk.needed_forms),
     )
 

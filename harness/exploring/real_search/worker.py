@@ -18,7 +18,6 @@ from typing import Any, ClassVar, Final, NamedTuple, Self
 import msgspec
 
 from raftstorm.checkers.fault_outcomes import Obstacle
-from raftstorm.results.analysis.sent_requests import FORMS, forms_of
 from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins
@@ -52,6 +51,7 @@ from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Failure, Harm, harm_of, signatures
 from raftstorm.results.analysis.same_failure import Sighting, has_leader, sightings_in
+from raftstorm.results.analysis.sent_requests import FORMS, forms_of
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import RunFolder, create, make_folder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
@@ -384,7 +384,11 @@ def _findings(trial: RealTrial, verdict: Mapping[str, Any], results: Sequence[Re
             episode=_first_suspect_episode(anomalies, trial.script),
             suspects=tuple(_suspects(anomalies, trial.script)),
             has_leader=has_leader(anomalies),
-            forms=tuple(dict.fromkeys((triggers.circumstances_of(each), forms_of(each)) for each in anomalies if FORMS in each.details)),
+            forms=tuple(
+                dict.fromkeys(
+                    (triggers.circumstances_of(each), forms_of(each)) for each in anomalies if FORMS in each.details
+                )
+            ),
             hides_others=a_checker_gave_up or _has_lasting_effect(bare_finding.failure, positions, stored),
         )
         findings.append(finding)

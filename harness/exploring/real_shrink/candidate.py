@@ -22,7 +22,6 @@ from itertools import accumulate, pairwise
 from math import ceil, inf
 from typing import Any, Final
 
-from raftstorm.harness.plugins.forms import narrowed
 from raftstorm.checkers.coverage.gaps import list_names
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.schedule import TICK_S
@@ -37,6 +36,7 @@ from raftstorm.harness.exploring.real_shrink.episodes import (
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
+from raftstorm.harness.plugins.forms import narrowed
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, time_limit_for

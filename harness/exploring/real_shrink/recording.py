@@ -19,7 +19,6 @@ from math import ceil, inf
 from statistics import median
 from typing import Final, NamedTuple
 
-from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.checkers.fault_effects import Effect, Effects, effects_of
 from raftstorm.checkers.history import History
 from raftstorm.checkers.verdict import Verdict
@@ -39,6 +38,7 @@ from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFaul
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.schedules import Script
@@ -94,7 +94,7 @@ class Recording:
     failed_s: float = inf
     """When the failure first showed."""
     forms: tuple[str, ...] = ()
-    """The client's forms that the run used, except the plain ones."""
+    """The client's forms that trials may use, beside the plain ones."""
     suspect_forms: tuple[str, ...] = ()
     """Those that trials use at first."""
     forms_option: Sequence[str] = ()
@@ -200,8 +200,7 @@ def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recordi
     points = read_crash_points(folder.path)
     operations = replay.script.operations if replay.script else ()
     options = replay.experiment.stored_options()
-    coverage = parse_metadata(run).forms
-    forms = tuple(name for name in coverage.tested if name not in coverage.plain) if coverage else ()
+    forms = _possible_forms(folder, target)
     return Recording(
         forms=forms,
         suspect_forms=target.forms if harm_of(target.failure) is Harm.WRONG_DATA else forms,
@@ -226,6 +225,17 @@ def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recordi
         failed_s=(failed_ns - begins_ns) / NS,
         effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
+    )
+
+
+def _possible_forms(folder: RunFolder, target: Sighting) -> tuple[str, ...]:
+    """Leaves out the forms of anomalies that share none with the target. They may have a bug that passes for it."""
+    if (coverage := parse_metadata(folder.run()).forms) is None:
+        return ()
+    others = [each.forms for each in sightings_in(folder.verdict() or {}) if target.recurs_as(each)]
+    left_out = {name for forms in others if target.forms and not {*forms} & {*target.forms} for name in forms}
+    return tuple(
+        name for name in dict.fromkeys([*target.forms, *coverage.tested]) if name not in (*coverage.plain, *left_out)
     )
 
 

@@ -268,7 +268,12 @@ class RealShrinker:
 
     def _try_without_faults(self) -> None:
         """The same harm without any fault is another failure, but one that the user should hear about."""
-        control = replace(without_faults(self.recording), final_restart=False, removed=self._smallest.removed, forms=self._smallest.forms)
+        control = replace(
+            without_faults(self.recording),
+            final_restart=False,
+            removed=self._smallest.removed,
+            forms=self._smallest.forms,
+        )
         is_wrong_data = harm_of(self.target.sighting.failure) is Harm.WRONG_DATA
         if self.runs_control and self.recording.needs_faults and is_wrong_data:
             list(self._candidate_runner.run_in_batches([control], [self._smallest]))

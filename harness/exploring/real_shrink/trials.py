@@ -55,7 +55,9 @@ class Target(NamedTuple):
     def narrowed_to(self, shown: Sighting, forms: tuple[str, ...] = ()) -> Sighting:
         """Returns a reproduction without the classes of fault that the original did not have, and with its forms."""
         shared = tuple(each for each in shown.classes if each in self.sighting.classes)
-        return msgspec.structs.replace(shown, failure=msgspec.structs.replace(shown.failure, forms=forms), classes=shared or shown.classes)
+        return msgspec.structs.replace(
+            shown, failure=msgspec.structs.replace(shown.failure, forms=forms), classes=shared or shown.classes
+        )
 
 
 class Rate(NamedTuple):
@@ -116,7 +118,14 @@ def copy_as_run(trial: FinishedTrial, path: Path, kept_for: Sighting | None = No
 
 
 def keep_as_test(
-    folder: RunFolder, trial: FinishedTrial, target: Target, rate: Rate, caveat: str | None = None, *, best_of: int = 1, forms: tuple[str, ...] = ()
+    folder: RunFolder,
+    trial: FinishedTrial,
+    target: Target,
+    rate: Rate,
+    caveat: str | None = None,
+    *,
+    best_of: int = 1,
+    forms: tuple[str, ...] = (),
 ) -> None:
     """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
     run, schedule = folder.run(), trial.schedule

@@ -11,7 +11,6 @@ from typing import Any
 
 import msgspec
 
-from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.servers.server_exits import QUOTED_LINES
 from raftstorm.checkers.servers.stack_traces import logged_error
@@ -21,6 +20,7 @@ from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes, with_failures
 from raftstorm.results.analysis.expected_patterns import matching_pattern, named_forms
 from raftstorm.results.analysis.failure_signature import Failure, failure_groups, signatures
+from raftstorm.results.analysis.sent_requests import forms_of
 from raftstorm.results.analysis.triggers import circumstances_of
 from raftstorm.results.storage.claims import Cause
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
@@ -95,7 +95,7 @@ def _covered(verdict: StoredVerdict, patterns: Sequence[str], system: str, evide
 def _covered_by_forms(verdict: StoredVerdict, failures: dict[int, Failure], patterns: Sequence[str]) -> dict[int, str]:
     """Rule 4: a pattern that names forms covers its anomalies, and the others with those forms on the same keys."""
     covered: dict[int, str] = {}
-    of_key: dict[str | None, str] = {}
+    of_key: dict[object, str] = {}
     for position, failure in failures.items():
         anomaly = verdict.anomalies[position]
         own = [pattern for pattern in patterns if named_forms(pattern, forms_of(anomaly))]

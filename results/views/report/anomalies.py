@@ -8,12 +8,12 @@ from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 
-from raftstorm.results.analysis.sent_requests import REQUESTS, forms_of, request_lines
 from raftstorm.checkers.cluster.node_timelines import RolePeriod
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.raft_invariants import INVARIANTS
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.verdict_json import find_causes
+from raftstorm.results.analysis.sent_requests import REQUESTS, forms_of, request_lines
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.run_data import RunData
 from raftstorm.results.model.run_model import RunModel
@@ -152,7 +152,9 @@ def _describe(
         text=plain(anomaly.text, 4000),
         key=None if anomaly.key is None else plain(anomaly.key, 80),
         checker=plain(anomaly.checker, 80),
-        details={plain(name, 60): value for name, value in anomaly.details.items() if name != REQUESTS and is_flat(value)},
+        details={
+            plain(name, 60): value for name, value in anomaly.details.items() if name != REQUESTS and is_flat(value)
+        },
         operations=operations,
         forms=forms_of(anomaly),
         requests=request_lines(anomaly),
