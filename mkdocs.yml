@@ -48,6 +48,7 @@ nav:
       - guides/raft-libraries.md
   - Guides:
       - guides/one-file.md
+      - guides/forms.md
       - guides/client-programs.md
       - guides/topologies.md
       - guides/applications.md
@@ -83,6 +84,7 @@ nav:
       - reference/invariants.md
       - reference/assertions.md
       - reference/causes.md
+      - reference/redis.md
       - reference/etcd.md
       - reference/nats.md
       - reference/rabbitmq.md

@@ -40,10 +40,9 @@ def read_completions(history: Path, operations: Collection[Operation]) -> dict[i
 
 
 def with_requests(
-    verdict: dict[str, Any], history: Path, run: RunModel, plain_forms: Collection[str]
+    verdict: dict[str, Any], history: Path, operations: Sequence[Sequence[Operation]], plain_forms: Collection[str]
 ) -> dict[str, Any]:
-    """Adds the details FORMS and REQUESTS to a verdict's anomalies."""
-    operations = [_with_update(run.operations_at(each["operations"]), run) for each in verdict["anomalies"]]
+    """Adds the details FORMS and REQUESTS to a verdict's anomalies. `operations` has those of each anomaly."""
     completions = read_completions(history, [op for own in operations for op in own])
     anomalies = []
     for anomaly, own in zip(verdict["anomalies"], operations, strict=True):
@@ -57,7 +56,7 @@ def with_requests(
     return verdict | {"anomalies": anomalies}
 
 
-def _with_update(operations: Sequence[Operation], run: RunModel) -> Sequence[Operation]:
+def with_update(operations: Sequence[Operation], run: RunModel) -> Sequence[Operation]:
     """Reads alone can contradict each other, but a reader also needs the request that wrote what they differ in."""
     if not operations or operations[0].key is None or any(map(is_write, operations)):
         return operations

@@ -145,7 +145,9 @@ def _findings(verdict: StoredVerdict, *, verbose: bool = False) -> Iterator[Fiel
         if failure.cause and not verdict.source:  # a history file alone never reveals a cause
             yield Field("Cause", failure.cause_text, _Priority.ESSENTIAL if is_first else _Priority.LOW)
         if failure.forms:
-            yield Field("Forms", ", ".join(failure.forms), _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH)
+            yield Field(
+                "Forms used", ", ".join(failure.forms), _Priority.ESSENTIAL if is_first else _Priority.VERY_HIGH
+            )
         if is_first or verbose:
             yield from (Field("Caveat", f"{caveat}.") for caveat in failure.caveats)
             yield from _list("Events", [plain(event.as_event(), 4000) for event in failure.events])

@@ -31,7 +31,7 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
     return ShortSchedule(
         failure=replace(example.group.primary, forms=shrunk.needed_forms),
         text=write_script(script) if script.faults else "",
-        options={"forms": list(shrunk.schedule.forms)} if shrunk.schedule.forms else {},
+        options={},
         size=str(shrunk.schedule),
         failed=shrunk.rate.failed,
         runs=shrunk.rate.runs,

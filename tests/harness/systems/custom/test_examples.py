@@ -8,7 +8,6 @@ import re
 import shutil
 from itertools import pairwise
 from pathlib import Path
-from textwrap import dedent
 from types import SimpleNamespace
 from typing import Any
 
@@ -43,7 +42,7 @@ def run_example(name: str, directory: Path, base: str, *options: str) -> dict[st
 def test_each_client_is_short_and_needs_a_compose_file(name: str, workload: str) -> None:
     path = EXAMPLES / name / "system.py"
     assert len(path.read_text().splitlines()) <= 40
-    assert plugins.load("system", str(path)).workloads == [workload]
+    assert list(plugins.load("system", str(path)).workloads) == [workload]
     with pytest.raises(BadInput, match=r"only a client.*--compose"):
         read_plan({"system": path})
 
@@ -88,12 +87,10 @@ def test_the_mongodb_example_is_one_short_file_that_the_guide_shows() -> None:
 
 
 @pytest.mark.processes
-def test_the_valkey_example_is_short_and_the_guide_shows_its_groups() -> None:
+def test_the_valkey_example_is_short_and_adds_a_form() -> None:
     path = EXAMPLES / "valkey/system.py"
-    assert len(path.read_text().splitlines()) <= 60
-    assert plugins.load("system", str(path)).workloads == ["register", "set"]
-    methods = dedent(path.read_text()[path.read_text().index("    def status") :])
-    assert methods.replace("\n\ndef", "\n\n\ndef") in manual_page("topologies.md").read_text()
+    assert len(path.read_text().splitlines()) <= 10
+    assert {"set", "msetnx"} <= plugins.load("system", str(path)).client.registers.table.keys()
 
 
 @pytest.mark.docker

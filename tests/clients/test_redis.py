@@ -1,0 +1,145 @@
+"""The Redis client against scripted replies, and briefly against real servers."""
+
+import shutil
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from redis import exceptions
+
+import raftstorm
+from raftstorm.client import ClientSystem, Definite, Indefinite, NotLeader, Unsupported, start_server
+from raftstorm.clients.redis import Redis, _parse
+from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS
+from raftstorm.clients.redis_settings import expected_losses
+from raftstorm.harness import plugins
+from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
+from tests.end_to_end.processes import run
+from tests.main_phase import extend_main_phase
+from tests.paths import manual_page
+
+FORMS = REGISTERS | SETS | COUNTERS
+READONLY = exceptions.ReadOnlyError("replica")
+
+
+class Scripted(Redis):
+    """Gets the given replies in turn, and keeps the host and name of each command."""
+
+    def __init__(self, *replies, info="", nodes=1):
+        self.host, self.port, self.timeout, self.sent = "a", 1, 1, []
+        self.node = SimpleNamespace(name="a", resolve=lambda *address: address, client_endpoint={}.__getitem__)
+        self.nodes, self.replies = dict.fromkeys("abc"[:nodes], self.node), [info, *replies]
+        self._current_call = Call(FormChooser(select_forms(Redis.as_system(), ["plain"])))
+        self.connect()
+        self.sent.clear()
+
+    def open_connection(self, host, port, **options):
+        def read_response():
+            if isinstance(reply := self.replies.pop(0), Exception):
+                raise reply
+            return reply
+
+        def send(*words):
+            self.sent.append(f"{host} {words[0]}")
+
+        return SimpleNamespace(connect=list, disconnect=list, send_command=send, read_response=read_response)
+
+
+@pytest.mark.parametrize(
+    ("form", "replies", "outcome"),
+    [
+        ("set", [READONLY], NotLeader),
+        ("set", [exceptions.BusyLoadingError("loading")], Definite),
+        ("set", [exceptions.ResponseError("MISCONF cannot persist")], Definite),
+        ("set", [exceptions.ResponseError("TIMEOUT not committed yet")], Indefinite),
+        ("set", [exceptions.ConnectionError("closed")], Indefinite),
+        ("getset", [exceptions.ResponseError("unknown command 'GETSET'")], Unsupported),
+        ("set-expire", ["OK", READONLY], Indefinite),
+        ("set-expire", ["OK", exceptions.MovedError("7 b:1")], Indefinite),
+        ("set-multi", ["OK", READONLY], NotLeader),
+        ("set-multi", ["OK", "QUEUED", [exceptions.OutOfMemoryError("full")]], Indefinite),
+        ("persist", ["OK", 0], Indefinite),  # a pause has let the value expire
+        ("hpersist", [1, [1], [-2]], Indefinite),
+        ("incrby-expired", ["OK", 7005], Indefinite),  # the clock was set back
+    ],
+)
+def test_only_a_rejection_of_the_first_command_is_definite(form, replies, outcome):
+    client = Scripted(*replies)
+    with pytest.raises(outcome) as raised:
+        client.perform(FORMS[form].update, "r0", 5)
+    assert raised.type is outcome
+    assert len(client.sent) == len(client._current_call.requests) == len(replies)
+
+
+def test_redirects_are_followed():
+    client = Scripted(exceptions.MovedError("7 b:1"), exceptions.AskError("7 c:1"), "OK", "5")
+    assert client.read("r0") == 5
+    assert client.sent == ["a GET", "b GET", "c ASKING", "c GET"]
+
+
+def test_a_read_counts_only_if_the_node_led_before_and_after_it():
+    client = Scripted("role:master", "5", "role:slave", "4", info="role:master", nodes=2)
+    with pytest.raises(NotLeader):
+        client.read("r0")
+    assert client.read("r0", "stale") == 4
+
+
+def test_a_replica_without_a_link_is_behind_even_a_new_primary():
+    replica = Scripted("role:slave\r\nmaster_link_status:down\r\nslave_repl_offset:900\r\n").status()
+    assert replica.applied < Scripted("role:master\r\nmaster_repl_offset:0\r\n").status().commit
+
+
+def test_forms_touch_only_their_keys_and_never_give_the_key_a_short_expiry():
+    assert f"{len(FORMS)} [forms]" in manual_page("redis.md").read_text()
+    for words, _ in (step for form in FORMS.values() for commands in form for step in _parse(commands)):
+        assert {"K", "T"} & {*words} or words in (["MULTI"], ["EXEC"], ["SLEEP"])
+        assert not ({"PX", "PEXPIRE", "HPEXPIRE"} & {*words} and "K" in words)
+
+
+@pytest.mark.parametrize(
+    ("settings", "is_replicated", "subjects"),
+    [
+        ({}, False, ["appendonly"]),
+        ({"appendonly": "yes"}, True, ["appendfsync", "asynchronous"]),
+        ({"appendonly": "yes", "appendfsync": "always"}, False, []),
+    ],
+)
+def test_losses_by_design_follow_from_the_settings(settings, is_replicated, subjects):
+    for subject, text in zip(subjects, expected_losses(settings.get, is_replicated), strict=True):
+        assert subject in text
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize("service", ["image: valkey/valkey", "image: unknown, expose: [6379]"])
+def test_init_writes_a_subclass_and_says_what_the_settings_lose(service, tmp_path: Path):
+    (tmp_path / "c.yml").write_text(f"services: {{db: {{{service}, command: --appendonly yes}}}}")
+    code, out, err = run(tmp_path, "init", "--compose", "c.yml")
+    assert code == 0, err
+    assert "a guess" in out
+    assert "Without `appendfsync always`" in out
+    assert issubclass(plugins.load("system", str(tmp_path / "system.py")).client, Redis)
+
+
+class Servers(ClientSystem):
+    flags = ()
+
+    async def start(self, node):
+        address = ["--bind", node.layout.listen, "--port", str(node.layout.client_port)]
+        return await start_server(node, ["redis-server", *address, "--dir", node.layout.data, *self.flags])
+
+
+@pytest.mark.processes
+@pytest.mark.skipif(not shutil.which("redis-server"), reason="needs redis-server")
+@pytest.mark.parametrize(("commands", "workloads"), [("+@all", 3), ("+get +set", 1)])
+def test_a_real_server_is_valid_with_the_commands_that_it_has(commands, workloads, tmp_path, monkeypatch):
+    extend_main_phase(monkeypatch.setattr)
+    system = Servers(Redis)
+    system.flags = f"--user default on >opensesame77 ~raftstorm:* {commands}".split()
+    options = {"cluster": "local", "nodes": 1, "time_limit": 1, "nemesis": "none", "load_shape": "deletes"}
+    folder = raftstorm.run(
+        system=system, results=str(tmp_path), param={"password": "opensesame77"}, forms="-hsetex-expired", **options
+    )
+    forms = folder.run()["forms"]
+    assert (folder.verdict()["verdict"], forms["failing"]) == ("valid", {})
+    assert len(folder.run()["options"]["workload"]) == workloads
+    assert len(forms["tested"]) + len(forms["unsupported"]) == len(FORMS if workloads == 3 else REGISTERS) - 1

@@ -1,0 +1,68 @@
+"""Shrinking finds the forms that a failure needs, and a search keeps failures with other forms apart."""
+
+import dataclasses
+
+import pytest
+from msgspec.structs import replace
+
+from raftstorm.harness.exploring.bugs import list_bugs, waiting_for_reduction
+from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
+from tests.harness.exploring.real_shrink.test_search import RUN, Cluster
+from tests.harness.exploring.test_bugs import AFTER, finding, outcome, reduced
+
+
+@pytest.mark.parametrize(("used", "needed"), [("a", "a"), ("abc", "ac"), ("ab", ""), ("a", "ad"), ("", "e")])
+def test_shrinking_keeps_exactly_the_needed_forms(used, needed):
+    recording = dataclasses.replace(RUN, forms=tuple("abcde"), suspect_forms=tuple(used), forms_option=["-z"])
+    shrunk = Cluster(lambda schedule: {*needed} <= {*schedule.forms}, recording, budget_s=10_000).shrinker.shrink()
+    assert shrunk.needed_forms == tuple(needed)
+    assert shrunk.schedule.options["forms"] == [*(needed or ["plain"]), "-z"]
+
+
+def test_a_form_is_not_called_needed_without_a_run_that_lacks_it():
+    recording = dataclasses.replace(RUN, forms=("a",), suspect_forms=("a",))
+    assert Cluster(lambda schedule: 1, recording, budget_s=80).shrinker.shrink().needed_forms == ()
+
+
+def needing(used, needed, after="kill"):
+    reduction = reduced("gone", after)
+    schedule = replace(reduction.schedule, failure=replace(reduction.failure, forms=tuple(needed)))
+    return replace(reduction, schedule=schedule, used_forms=tuple(used))
+
+
+@pytest.mark.parametrize(
+    ("reductions", "bugs", "waiting"),
+    [
+        ([], {"": "ab"}, "ab"),
+        ([needing("a", "")], {"": "ab"}, ""),
+        ([needing("a", "a")], {"a": "a", "": "b"}, "b"),
+        ([needing("a", "a", "none")], {"a": "a", "": "b"}, "b"),
+        ([needing("a", "a"), needing("b", "b")], {"a": "a", "b": "b"}, ""),
+        ([needing("a", "c")], {"c": "", "": "ab"}, ""),
+    ],
+)
+def test_failures_that_need_different_forms_are_different_bugs(reductions, bugs, waiting):
+    def used(occurrences):
+        return "".join(name for each in occurrences for name in each.forms)
+
+    runs = [outcome(0, [finding("gone", "kill", forms=tuple((AFTER["kill"], (name,)) for name in "ab"))])]
+    assert {"".join(bug.failure.forms): used(bug.occurrences) for bug in list_bugs(runs, reductions)} == bugs
+    assert used(waiting_for_reduction(runs, reductions)) == waiting
+
+
+@pytest.mark.parametrize(
+    ("pattern", "matches"),
+    [
+        ("scan", True),
+        ("with form scan", True),
+        ("lost write with forms scan+merge containing r7", True),
+        ("lost write with form scan after a restart", True),
+        (narrowest_pattern(replace(finding("gone").failure, forms=("scan",)), "restart"), True),
+        ("lost write after a failover with form scan", False),
+        ("lost write with forms scan+gin", False),
+        ("stale read with form scan", False),
+        ("gin", False),
+    ],
+)
+def test_a_pattern_can_name_forms(pattern, matches):
+    assert bool(matching_pattern(finding("gone").failure, "r7", [pattern], AFTER["kill"], ["scan", "merge"])) == matches
