@@ -56,7 +56,10 @@ class FaultCoverage:
         details: dict[str, Any] = {"faults": table}
         if ineffective and not bypass:
             details["missing"] = [row["kind"] for row in ineffective]
-        warnings = [*_describe_lapses(nemesis), *_describe_impossible(impossible_faults(nemesis))]
+        impossible = impossible_faults(nemesis)
+        if unsupported := {each.kind for each in impossible if each.obstacle is Obstacle.UNSUPPORTED}:
+            details[Obstacle.UNSUPPORTED.value] = sorted(unsupported)
+        warnings = [*_describe_lapses(nemesis), *_describe_impossible(impossible)]
         if unfired := [event for event in nemesis if event.error == NOT_FIRED]:
             warnings.append(_describe_unfired_triggers(unfired))
         if warnings:

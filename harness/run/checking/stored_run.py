@@ -60,7 +60,7 @@ from raftstorm.results.analysis.cause.expected import with_expected
 from raftstorm.results.analysis.cause.preceding_faults import with_circumstances
 from raftstorm.results.analysis.cause.verdict_json import with_causes
 from raftstorm.results.analysis.same_failure import KINDS_BY_HARM, LOST, STALE
-from raftstorm.results.analysis.sent_requests import with_requests
+from raftstorm.results.analysis.sent_requests import with_requests, with_update
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.format_versions import written_by
@@ -288,7 +288,7 @@ def _explain(stored: _StoredRun, results: Sequence[Result], verdict: dict[str, A
 
 
 def _with_requests(verdict: dict[str, Any], stored: _StoredRun, evidence: Evidence) -> dict[str, Any]:
-    operations = [evidence.operations_at(anomaly["operations"]) for anomaly in verdict["anomalies"]]
+    operations = [with_update(evidence.operations_at(each["operations"]), evidence) for each in verdict["anomalies"]]
     plain_forms = stored.metadata.forms.plain if stored.metadata.forms else ()
     return with_requests(verdict, stored.folder.history_path, operations, plain_forms)
 
