@@ -64,6 +64,7 @@ def identify_system(experiment: Experiment, system: System | None = None, inputs
         digest=_file_digest(executable) if executable else None,
         raftstorm=version("raftstorm"),
         name=system.name if system_loader.is_location(experiment.system) else None,
+        adapter=experiment.node_command and (executable.name if executable else experiment.node_command),
         installed=runs_from_source(experiment, system) and not experiment.node_source,
     )
     if (source := source_directory(experiment, system, inputs)) is None:

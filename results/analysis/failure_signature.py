@@ -84,6 +84,7 @@ _EARLIER_EXIT_SITE: Final = re.compile(r"exited with code [1-9]\d*")
 _LAST_WORDS: Final = re.compile(r"^(exit code \d+) after logging .*")
 _TRAILING_VARIABLE: Final = re.compile(r" \S*#\S*$")
 _KIND_TITLES: Final = {
+    DELETED_VALUE: "deleted value returned",
     "not-read-your-writes": "read-your-writes violation",
     "not-monotonic-reads": "monotonic-reads violation",
     "not-monotonic-writes": "monotonic-writes violation",
@@ -237,11 +238,14 @@ class ObservedFailure(msgspec.Struct, frozen=True, omit_defaults=True):
     """What broke and how much, if that differs from `text`."""
     unacknowledged: bool = False
     """True if the write that the anomaly calls lost was read, but never acknowledged."""
+    deleted: bool = False
+    """True if the anomaly is the return of a deleted value, for which checkers have several names."""
 
     @property
     def title(self) -> str:
         """The name of the failure in every summary, report, list and JUnit file."""
-        title = failure_title(self.failure)
+        kind = DELETED_VALUE if self.deleted else self.failure.kind
+        title = failure_title(msgspec.structs.replace(self.failure, kind=kind))
         if self.unacknowledged:
             return re.sub(r"^lost \w+", "dirty read", title)
         return title.replace("lost", "temporarily missing", 1) if self.returned else title
@@ -384,6 +388,7 @@ def _with_texts(signature: Failure, position: int, verdict: StoredVerdict, cause
         text,
         cause="" if cause.is_missing else explanation,
         returned="returned_ns" in anomaly.details and not signature.rule,
+        deleted=bool(anomaly.details.get(MISSED_DELETE)),
         unacknowledged=UNACKNOWLEDGED in anomaly.details,
         events=cause.events if explanation else (),
         brief="" if brief == text else brief,
@@ -396,7 +401,7 @@ def brief_text(anomaly: StoredAnomaly) -> str:
         ending = f"{anomaly.details.get('node')} {how} {anomaly.details.get('version_change', '')}".strip()
         return plain(": ".join(filter(None, (ending, crash_error(anomaly)))), 1200)
     if anomaly.kind in OLD_INDEX_KINDS:
-        why = "Even if the value is right, it came from an outdated state, which would have missed a write to this key"
+        why = "That is invalid even if every value is right: such an outdated state can miss a write to this key"
         return plain(f"{anomaly.text}. {why}", 1200)
     if UNACKNOWLEDGED in anomaly.details:
         return plain(f"{anomaly.text}. The write that disappeared was never acknowledged", 1200)

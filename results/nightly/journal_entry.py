@@ -61,6 +61,8 @@ class Revision(msgspec.Struct, frozen=True, kw_only=True):
     """The web address of the repository, derived from its remote."""
     git_problem: str | None = None
     """Why the commit is unknown although there is a repository."""
+    adapter: str | None = None
+    """The program of `--node-command`, which takes the place of the system."""
     installed: bool = False
     """True if the nodes ran the Python sources of an installed package, and not those of `--node-source`."""
 

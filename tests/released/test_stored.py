@@ -234,7 +234,8 @@ def test_a_run_whose_probes_came_before_its_final_reads_stays_valid(
     before = json.loads((stored / "runs" / "probed" / "verdict.json").read_text())
     assert command("check", "probed", "--results", "runs", "--json") == 0
     after = last_line(capsys)
-    assert (after["tested"], after["gaps"]) == (before["tested"], before["gaps"])
+    gaps = [gap for gap in before["gaps"] if gap["kind"] != "undisturbed-leader"]  # its only node cannot fail over
+    assert (after["tested"], after["gaps"]) == (before["tested"], gaps)
 
 
 @releases_with("runs/untolerated")

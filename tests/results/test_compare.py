@@ -76,7 +76,7 @@ def test_identical_values_are_omitted() -> None:
     assert rows(parts, "verdict") == [
         ("verdict", "valid", "invalid"),
         ("why", "–", "n1 forgot"),
-        ("held-twice, lock", "–", "p3 and p7"),
+        ("held twice, lock", "–", "p3 and p7"),
     ]
     assert rows(parts, "options") == [("bug", "–", "forgets")]
     assert rows(parts, "versions") == [("commit", "a", "b")]

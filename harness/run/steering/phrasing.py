@@ -187,7 +187,7 @@ class Phrasing:
         known = [*verbs, *_VERBS]
         if typed[0] not in known:
             yield from ([*typed[at:]] for at in range(1, len(typed)) if typed[at] in known)
-        for verb in [typed[0]] if typed[0] in known else get_close_matches(typed[0].lower(), known, cutoff=0.7):
+        for verb in [typed[0]] if typed[0] in known else get_close_matches(typed[0].lower(), known, cutoff=0.65):
             variants = [*all_variants(self.kinds[verb])] if verb in self.kinds else []
             names = [*target_names(self.view), *variants, FOR, HOLD, "all", "followers"]
             rest = [next(iter(get_close_matches(word, names, 1, 0.65)), word) for word in typed[1:]]

@@ -118,7 +118,11 @@ def _verdicts(sides: Sides) -> Iterable[Row]:
     yield text_row("verdict", _both(sides, lambda side: plain(side.verdict.verdict or "not checked", 20)))
     yield from _differing("why", _both(sides, lambda side: side.why))
     found = _both(
-        sides, lambda side: {str(group.primary): group.text for group in failure_groups(side.run, side.verdict)}
+        sides,
+        lambda side: {
+            f"{group.title}, {group.primary.workload or group.primary.checker}": group.text
+            for group in failure_groups(side.run, side.verdict)
+        },
     )
     for name in _names(found):
         yield text_row(name, (found[0].get(name, ""), found[1].get(name, "")))

@@ -144,9 +144,10 @@ def test_help_shows_the_commands_own_defaults(name, nemesis, time_limit, capsys)
 
 
 @pytest.mark.parametrize("name", ["run", "explore", "live"])
-def test_the_short_help_has_a_dozen_options_and_an_example_and_names_the_complete_one(name, capsys):
+def test_the_short_help_has_few_options_and_an_example_and_names_the_complete_one(name, capsys):
     text = help_of(capsys, name, "--help")
-    assert 10 <= len(re.findall(r"^  --[\w-]+", text, re.MULTILINE)) <= 12
+    assert 10 <= len(re.findall(r"^  --[\w-]+", text, re.MULTILINE)) <= (15 if name == "run" else 12)
+    assert name != "run" or all(f"  --{option} " in text for option in ("cluster", "nodes", "bug"))
     assert f"raftstorm {name} --compose docker-compose.yml --system system.py" in text
     assert f"`raftstorm {name} --help-all`" in text
 

@@ -69,6 +69,6 @@ def test_broken_source_is_a_red_result_with_all_outputs(cluster: str, code: str)
     [failure] = run_nightly(2, 1)["found"]
     assert failure["failure"]["kind"] == "broken-node-source"
     assert cluster != "sim" or failure["bisection"]["bad"] == broken
-    assert len(ElementTree.parse(LATEST / "junit.xml").findall(".//failure")) == 1
+    assert len(ElementTree.parse(LATEST / "junit.xml").findall(".//*[@name!='runs']/failure")) == 1
     for output in (Path("notification"), LATEST / "summary.md", LATEST / "index.html"):
         assert "broken node source" in output.read_text()

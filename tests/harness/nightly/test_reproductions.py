@@ -106,7 +106,7 @@ def test_outputs_lead_to_the_report_of_an_expected_failure() -> None:
         seed=1,
         backend="sim",
         outcome=Outcome.INVALID,
-        tested=Revision(),
+        tested=Revision(adapter="raft-rs"),
         expected=(ObservedFailure(failure, "n1 and n2 both led"),),
         run="runs/bug-0",
     )
@@ -121,7 +121,7 @@ def test_outputs_lead_to_the_report_of_an_expected_failure() -> None:
     (link,) = re.findall('<a href="(.*?)"', page)
     assert link.startswith("failures/"), "CI does not upload runs/"
     assert Path("night", link).read_text() == "the report"
-    assert "Tested:" not in page, "an adapter's library is not the bundled node"
+    assert "Tested: raft-rs (" in page, "an adapter's library is not the bundled node"
 
 
 def test_failure_that_a_cell_now_expects_is_not_gone(runners) -> None:

@@ -77,6 +77,7 @@ def test_a_reduced_bug_has_the_title_and_trigger_of_the_search_and_is_known_to_t
     Path("night.toml").write_text(f'[[cell]]\nname = "search"\nexplore = "1m"\n{SEARCH}')
     assert command("nightly", "night.toml", "--seed=1") == 1  # orders nights of the same second
     (failure, *_), summary = found(), capsys.readouterr().out
+    assert ". 1 run: 1 invalid." in summary, "the search's own runs count, and not those that the night keeps"
     assert sorted(each["failure"]["id"] for each in found()) == sorted(each["id"] for each in (bug, *others))
     assert (failure["failure"]["id"], failure["trigger"]) == (bug["id"], bug["trigger"])
     assert (failure["seen"], failure["of"], failure["patterns"]) == (1, 1, bug["patterns"])

@@ -102,4 +102,4 @@ def test_an_unknown_run_leads_with_its_reason(page: Page, tmp_path: Path) -> Non
         page.goto(server.url)
         expect(page.locator(".what")).to_contain_text("no kill was started")
         page.goto(f"{server.url}runs/short/report.html?alone")
-        expect(page.locator(".banner .sentence").first).to_have_text("Why: no kill was started")
+        expect(page.locator(".banner .sentence").first).to_have_text("Why: no kill was started (faults)")

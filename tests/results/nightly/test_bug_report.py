@@ -54,7 +54,7 @@ def report(tmp_path):
 def test_a_report_says_what_is_broken_and_how_to_provoke_it(report):
     title, *parts = re.split(r"^## (.*)\n", report(), flags=re.M)
     sections = dict(zip(parts[::2], parts[1::2], strict=True))
-    assert "Stale read (deleted value returned) after a power failure" in title
+    assert "Deleted value returned after a power failure" in title
     for section, phrases in {
         "Setup": ["store:1.2", "sync=true"],
         "Steps": ["2. Keep sending requests (delete, read, write)", "3. At 4.0 s, cut the power of n1", "fsync"],

@@ -311,3 +311,10 @@ def test_a_schedule_that_no_longer_runs_leaves_the_cell_checked(tmp_path: Path) 
     replay = {"failures": (), "outcome": Outcome.HARNESS, "schedule": schedule}
     folder = write_entries(tmp_path / "night-01", {"failures": (), "outcome": Outcome.VALID}, replay, replay)
     assert write_outputs(folder, [], []).startswith("No failures.")
+
+
+def test_each_run_of_a_search_counts(tmp_path: Path) -> None:
+    folder = write_entries(
+        tmp_path / "night-01", {"searched": {Outcome.VALID: 30, Outcome.UNKNOWN: 2}}, {"searched": {}}
+    )
+    assert "32 runs: 30 valid, 2 unknown." in write_outputs(folder, [], [])

@@ -52,7 +52,7 @@ def test_invalid_requests_are_refused(tmp_path: Path) -> None:
     with player(tmp_path, nodes=3) as simulation:
         wrong = {
             "ask": "ask takes a node and a request: ask n2 write x 5; ask leader read x.",
-            "ask n7 read x": "Unknown argument 'n7': did you mean 'n3'?",
+            "ask n7 read x": "Unknown argument 'n7': expected one of n1, n2, n3",
             "ask n1 again": "There is no earlier command to send again.",
             "ask n1 write r1 5": "r1 belongs to a checked workload: use another key.",
             "ask n1 write x": "Invalid request: the following arguments are required: value.",
@@ -66,4 +66,8 @@ def test_invalid_requests_are_refused(tmp_path: Path) -> None:
 
 def test_random_faults_are_switched_under_either_name(tmp_path: Path) -> None:
     with player(tmp_path, nodes=3) as simulation:
-        assert simulation.execute("random-faults on") == simulation.execute("drawn on") == "random faults are on"
+        assert (
+            simulation.execute("random-faults on")
+            == simulation.execute("drawn on")
+            == "random faults are on: partition, kill, pause, clock"
+        )

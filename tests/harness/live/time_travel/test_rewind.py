@@ -78,8 +78,8 @@ def test_refused_commands_change_nothing(tmp_path: Path) -> None:
         wrong = {
             "undo": "No fault is active.",
             "undo 3": "No fault is active.",
-            "kill ledaer": "Unknown argument 'ledaer': did you mean 'leader'?",
-            "rnu 5s": "Unknown command 'rnu': did you mean 'run'?",
+            "kill ledaer": "Unknown argument 'ledaer': did you mean 'leader'? Try `kill leader`.",
+            "rnu 5s": "Unknown command 'rnu': `help` lists the commands. Try `run 5s`.",
             "run": "run takes a duration or a condition: run 5s; run until leader changes, response, commit, message, "
             "violation.",
             "run 1y": "'1y' is not a duration such as 5s, 100ms or 2m.",
@@ -88,7 +88,7 @@ def test_refused_commands_change_nothing(tmp_path: Path) -> None:
             "back 1m": "back takes up to 2.05 s, or no argument to take back the last command.",
             "hold 999999": "No message 999999 is in flight: `messages` lists the messages that are.",
             "drop it": "drop takes one or more message numbers: `messages` lists them.",
-            "look n9": "Unknown argument 'n9': did you mean 'n5'?",
+            "look n9": "Unknown argument 'n9': expected one of n1, n2, n3, n4, n5",
             "": "No command was given",
         }
         for words, sentence in wrong.items():
