@@ -1,7 +1,8 @@
 """Generates transactions for the append and rw-register workloads.
 
 A transaction has one to four reads and writes. Values are unique per key, so each read identifies its writer. Keys are
-retired after a while, since a read returns the whole list.
+retired after a while, since a read returns the whole list. For a system that declares its isolation level, which is
+then what the test is about, some transactions are longer, and keys differ in popularity and lifetime.
 
 Some transactions contain a condition that is always false. They must abort, so seeing one of their writes violates
 atomicity.
@@ -29,7 +30,10 @@ from raftstorm.workloads.register_generator import key_name
 
 MAX_STEPS: Final = 4
 WRITES_PER_KEY: Final = 48
-"""A key is retired after this many writes."""
+USUAL_OPS_PER_KEY: Final = 300
+"""A key is retired after this many writes. On real nodes, that scales with `--ops-per-key`, whose default this is."""
+LIFETIMES: Final = (1, 0.1, 0.5, 0.1, 0.25)
+"""Varied keys get these shares of it in turn. Some bugs concern only a row that has just been inserted."""
 KEYS_PER_FINAL_READ: Final = 10
 """The number of keys per final read transaction."""
 
@@ -59,12 +63,15 @@ class TransactionGenerator(msgspec.Struct, frozen=True):
     keys: tuple[Key, ...]
     fresh: int
     abort_share: float = ABORT_SHARE
+    writes_per_key: float = WRITES_PER_KEY
+    varies: bool = False
 
     def next(self, context: Context) -> Step:
         if not context.free:
             return PENDING
         after, steps = self, list[list[Any]]()
-        for _ in range(1 + context.rng.below(MAX_STEPS)):
+        is_long = self.varies and context.rng.below(4) == 0
+        for _ in range(1 + context.rng.below(2 * MAX_STEPS if is_long else MAX_STEPS)):
             step, after = after._step(context.rng)
             steps.append(step)
         if context.rng.fraction() < self.abort_share:
@@ -77,6 +84,8 @@ class TransactionGenerator(msgspec.Struct, frozen=True):
 
     def _step(self, rng: Rng) -> tuple[list[Any], TransactionGenerator]:
         slot = rng.below(len(self.keys))
+        if self.varies:
+            slot = min(slot, rng.below(2 * len(self.keys)))
         key = self.keys[slot]
         name = key_name(self.prefix, key.number)
         if rng.fraction() < 0.5:
@@ -99,10 +108,11 @@ class TransactionGenerator(msgspec.Struct, frozen=True):
 
     def _with(self, slot: int, key: Key) -> TransactionGenerator:
         """Updates the key in a slot, or replaces it with a new key once it has reached its write limit."""
-        used_up = key.written >= WRITES_PER_KEY
+        share = LIFETIMES[key.number % len(LIFETIMES)] if self.varies else 1
+        used_up = key.written >= max(2, share * self.writes_per_key)
         now = Key(self.fresh) if used_up else key
         keys = (*self.keys[:slot], now, *self.keys[slot + 1 :])
-        return TransactionGenerator(self.prefix, self.write, keys, self.fresh + used_up, self.abort_share)
+        return msgspec.structs.replace(self, keys=keys, fresh=self.fresh + used_up)
 
 
 def no_operations(options: WorkloadOptions, processes: int) -> Source:
@@ -139,4 +149,9 @@ class TransactionWorkload(KeyedWorkload):
         fresh = options.first_key + options.keys
         keys = tuple(map(Key, range(options.first_key, fresh)))
         abort_share = 0.0 if "at-least" in options.omitted_operations else ABORT_SHARE
-        return TransactionGenerator(self.prefix, self.write, keys, fresh, abort_share)
+        if not options.nodes or options.first_key:  # stored simulations must replay, and probes have only a few keys
+            return TransactionGenerator(self.prefix, self.write, keys, fresh, abort_share)
+        writes = WRITES_PER_KEY * options.ops_per_key / USUAL_OPS_PER_KEY
+        return TransactionGenerator(
+            self.prefix, self.write, keys, fresh, abort_share, writes, options.varies_transactions
+        )

@@ -19,7 +19,7 @@ def install_command(package: str) -> str:
         command = ["uv", "pip", "install", "--python", sys.executable]
     else:
         command = [sys.executable, "-m", "pip", "install"]
-    return shlex.join([*command, package])
+    return shlex.join([*command, "psycopg[binary]" if package == "psycopg" else package])
 
 
 def missing_library_advice(error: BaseException) -> str:

@@ -67,6 +67,8 @@ class WorkloadOptions:
     """True if additions to a set may be sent again."""
     first_key: int = 0
     """The number of the first key. It is above 0 for the generators of probes, which must not use the load's keys."""
+    varies_transactions: bool = False
+    """True if the keys of transactions differ in popularity and lifetime, and some transactions are long."""
 
 
 class Workload(Protocol):

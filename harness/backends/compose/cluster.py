@@ -212,7 +212,15 @@ class ComposeCluster(DockerCluster):
         await self._create_containers()
         client = ComposeClientService(self.client.api, self._create_client) if self._project.client else None
         # `self.nodes`, the getter of `_nodes`, describes only the holders until the last line adds their servers.
-        with_servers = [replace(node, server=self._server(node), client_service=client) for node in self.nodes]
+        with_servers = [
+            replace(
+                node,
+                server=self._server(node),
+                client_service=client,
+                environment=dict(self._project.services[node.name].environment),
+            )
+            for node in self.nodes
+        ]
         try:
             async with excusing_unsupported_calls(lambda: self.nodes if self._faulty_disks else ()):
                 await self._start_services({node.name: node for node in with_servers})

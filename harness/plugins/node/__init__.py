@@ -116,6 +116,8 @@ class Node:
     """The variables and arguments with which the server was last started."""
     stopped_ns: list[int] = field(default_factory=list, compare=False, repr=False)
     """When faults have ended the server since the harness last started it."""
+    environment: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
+    """The variables that a compose file gives the server."""
 
     def seen_by(self, process: int) -> Node:
         """Returns the node as a workload's process reaches it."""

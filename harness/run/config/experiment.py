@@ -320,6 +320,7 @@ class Experiment(msgspec.Struct, kw_only=True, frozen=True, forbid_unknown_field
             ops_per_key=self.ops_per_key,
             call_timeout_s=self.call_timeout,
             at_least_once=declared.at_least_once,
+            varies_transactions=declared.isolation is not None,
             idempotent=declared.idempotent,
             broker_operations=declared.broker_operations,
             omitted_operations=declared.omitted_operations,

@@ -1,0 +1,146 @@
+"""A client for servers that speak MySQL's protocol. See `raftstorm docs sql`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from functools import partial
+from typing import Any, ClassVar
+
+import pymysql
+from pymysql.constants import CLIENT
+
+from raftstorm.client import Forms, NotLeader, Refused, Status, Unsupported
+from raftstorm.clients import sql_forms as forms
+from raftstorm.clients.sql import SQL, Denied, at_level
+from raftstorm.clients.sql_forms import (
+    INSERT,
+    REPEATABLE_READ,
+    SELECT,
+    SERIALIZABLE,
+    Duplicate,
+    Form,
+    Reply,
+    Row,
+    Table,
+)
+from raftstorm.clients.sql_settings import mysql_limits
+
+__all__ = ["Form", "MySQL", "Table"]
+
+
+def _replace(row: Row) -> None:
+    row.run(INSERT.replace("insert", "replace"), old=row.lock())
+
+
+class MySQL(SQL):
+    client_ports: Sequence[int] = (3306,)
+
+    tables = SQL.tables | {"partitions": Table("parts", options=" partition by key (k) partitions 2")}
+    reads = SQL.reads | {"for-share": Form(f"{SELECT} lock in share mode")}
+    changes = Forms(
+        {
+            "upsert": Form(f"{INSERT} on duplicate key update val = {{changed}}"),
+            **forms.CHANGES,
+            "insert-ignore": Form(partial(forms.insert_or_update, INSERT.replace("insert", "insert ignore"))),
+            # These may give a row another primary key. A snapshot then rightly shows the old row beside the new one.
+            "changed-key": Form(forms.change_key, SERIALIZABLE),
+            "delete-insert": Form(forms.delete_and_insert, SERIALIZABLE),
+            "replace": Form(_replace, SERIALIZABLE),
+        },
+        when=at_level,
+    )
+
+    guarantees: ClassVar[Mapping[str, str]] = {
+        "read-committed": "read-committed",
+        "repeatable-read": "read-committed",  # it reads from a snapshot, but updates the newest version
+        "serializable": "serializable",
+    }
+    driver_error = pymysql.Error
+    errors: ClassVar[Mapping[Any, type[Exception]]] = {
+        # A deadlock, a row or a table that has changed since the snapshot, and conflicts in Group Replication and TiDB
+        **dict.fromkeys((1213, 1020, 1412, 3101, 9007), Refused),
+        1062: Duplicate,
+        **dict.fromkeys((1290, 1792, 1836), NotLeader),  # read-only
+        **dict.fromkeys((1044, 1045, 1130, 1142, 1227, 1698), Denied),
+        # An unknown syntax, table, variable, value or feature, and TiDB's unsupported level and change of schema
+        **dict.fromkeys((1064, 1146, 1193, 1231, 1235, 1295, 8048, 8200), Unsupported),
+    }
+    maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
+        "vacuum": ["optimize table {table}"],
+        "reindex": ["create index {column} on {table} (k)", "drop index {column} on {table}"],
+        "alter-table": ["alter table {table} add {column} int default 1", "alter table {table} drop {column}"],
+        "checkpoint": ["flush local engine logs", "flush local tables {table}"],
+    }
+
+    def open_connection(self, **options: Any) -> Any:
+        user = self.user or "root"
+        variable = "ROOT_PASSWORD" if user == "root" else "PASSWORD"
+        defaults: dict[str, Any] = {
+            "password": self.password or self.variable(f"MYSQL_{variable}", f"MARIADB_{variable}"),
+            "client_flag": CLIENT.FOUND_ROWS,  # an update then counts a row even if its value stays the same
+            "ssl_disabled": "ssl" not in options,
+            "connect_timeout": self.timeout,
+            "read_timeout": max(self.timeout, 60),
+        }
+        return pymysql.connect(host=self.host, port=self.port, user=user, autocommit=True, **defaults | options)
+
+    def session_statements(self) -> list[str]:
+        return [
+            f"use {self.schema}",
+            "set names latin1",  # as in the tables, or a parameter could not use an index
+            "set wsrep_sync_wait = 1",  # without these two, a node may read before it has applied another's commit
+            "set group_replication_consistency = 'BEFORE'",
+            "set idle_transaction_timeout = 10",  # a client that is cut off must not keep its locks
+        ]
+
+    def begin(self, *, on_replica: bool) -> None:
+        if not on_replica and self.is_replica():  # which would serve reads, and even the writes of root
+            raise NotLeader("replica")
+        level = REPEATABLE_READ if on_replica else self.level
+        self.execute(f"set transaction isolation level {level.replace('-', ' ')}")
+        self.execute("start transaction with consistent snapshot" if level == REPEATABLE_READ else "begin")
+
+    def create_table(self, table: Table) -> list[str]:
+        text = "varchar(3000)" if "val" in table.index else "text"
+        columns = f"id bigint, k varchar(64) not null, sk varchar(64), unindexed varchar(64), val {text}"
+        keys = f"{table.keys}, key ({table.index})"
+        return [f"create table if not exists {table.name} ({columns}, {keys}) charset latin1{table.options}"]
+
+    def send_prepared(self, statement: str, literal: str) -> Reply:
+        """The driver has only the text protocol."""
+        self.execute("prepare s from '{}'".format(statement.replace(literal, "?").replace("'", "''")))
+        self.execute(f"set @k = {literal}")
+        return self.execute(f"execute s using {', '.join(['@k'] * statement.count(literal))}")
+
+    def describe(self, error: Any) -> tuple[Any, str]:
+        return (
+            (error.args[0], str(error.args[1]) or "the connection is closed")
+            if len(error.args) > 1
+            else (0, str(error))
+        )
+
+    def setting(self, name: str) -> str | None:
+        return next((str(value).lower() for (value,) in self.ask(f"select @@global.{name}")), None)
+
+    def is_replica(self) -> bool:
+        return len(self.nodes) > 1 and (
+            self.setting("read_only") not in (None, "0", "off") or bool(self.ask("show replica status"))
+        )
+
+    def status(self) -> Status | None:
+        galera = {row[0]: row[1] for row in self.ask("show global status like 'wsrep_l%'")}
+        if "wsrep_local_state" in galera:
+            is_synced = galera["wsrep_local_state"] == "4"
+            return Status(role="ready", applied=int(galera["wsrep_last_committed"])) if is_synced else None
+        if "TiDB" in self.db.server_version or self.setting("group_replication_single_primary_mode") == "0":
+            return Status(role="ready")
+        if "MariaDB" in self.db.server_version:  # as in "0-1-57"
+            applied = sum(map(int, re.findall(r"-(\d+)(?:,|$)", self.setting("gtid_current_pos") or "")))
+        else:  # as in "UUID:1-57:60"
+            ranges = re.findall(r":(\d+)(?:-(\d+))?", self.setting("gtid_executed") or "")
+            applied = sum(int(last or first) - int(first) + 1 for first, last in ranges)
+        return Status(role="replica" if self.is_replica() else "leader", applied=applied)
+
+    def settings_warnings(self) -> Iterator[str]:
+        return mysql_limits(self.setting, bool(self.ask("show replicas") or self.ask("show replica hosts")))

@@ -1,0 +1,352 @@
+"""What the clients for PostgreSQL and MySQL share. Every operation is one explicit transaction.
+
+That decides what an error means. Before COMMIT is sent, nothing can have taken effect, even if the connection breaks.
+From then on, only the server's report of a conflict is definite.
+"""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from secrets import token_hex
+from threading import Lock
+from typing import Any, ClassVar, Final
+from zlib import crc32
+
+from raftstorm.client import Client, Definite, Forms, Indefinite, NotLeader, Refused, Unsupported, fault, parameter
+from raftstorm.clients import sql_forms
+from raftstorm.clients.sql_forms import LEVELS, SERIALIZABLE, Form, Reply, Row, Table, literal_of
+
+LINEARIZABLE: Final = "linearizable"
+COMMIT: Final = "commit"
+MAX_PAUSE_S: Final = 0.03
+DENIAL_S: Final = 10.0
+"""A server that is being set up may deny a correct login for this long."""
+_maintenance: Final[dict[tuple[str, int, str], Lock]] = {}
+
+
+class Denied(Definite):
+    """The login is wrong, or lacks a privilege."""
+
+
+def at_level(client: SQL, form: Form) -> bool:
+    return LEVELS.index(client.level) >= LEVELS.index(form.level)
+
+
+class _Guarantee:
+    """The attribute `isolation`, which follows from the parameter `level` unless a subclass sets it."""
+
+    def __get__(self, client: object, owner: type[SQL]) -> str:
+        return owner.guarantees[owner().level]
+
+
+class SQL(Client):
+    workloads: Sequence[str] = ("register", "set", "counter", "append", "rw-register", "bank", "claims")
+    read_modes: Sequence[str] = (LINEARIZABLE, "stale")
+    isolation: Any = _Guarantee()
+    startup_timeout_s = 120
+
+    level = parameter(SERIALIZABLE, choices=LEVELS)
+    user = parameter("")
+    password = parameter("")
+    schema = parameter("raftstorm")
+
+    tables = Forms(sql_forms.TABLES, per_key=True)
+    conditions = Forms(sql_forms.CONDITIONS, when=at_level)
+    reads = Forms(sql_forms.READS, when=at_level)
+    changes = Forms(sql_forms.CHANGES, when=at_level)
+    member_conditions = Forms(sql_forms.MEMBER_CONDITIONS, when=at_level)
+    sending = Forms({"literal": False, "prepared": True})
+    pacing = Forms({"no-pauses": 0.0, "pauses": MAX_PAUSE_S})
+
+    # What a dialect defines
+
+    guarantees: ClassVar[Mapping[str, str]]
+    errors: ClassVar[Mapping[Any, type[Exception]]]
+    """What each code of an error means."""
+    driver_error: ClassVar[type[Exception]]
+    maintenance: ClassVar[Mapping[str, Sequence[str]]]
+
+    def open_connection(self, **options: Any) -> Any:
+        """Returns a connection of the driver, in autocommit mode. Override it to pass `options`, as for TLS."""
+        raise NotImplementedError
+
+    def session_statements(self) -> list[str]:
+        """Returns what each new connection sends. A server may reject all but the first, which selects the schema."""
+        raise NotImplementedError
+
+    def begin(self, *, on_replica: bool) -> None:
+        raise NotImplementedError
+
+    def create_table(self, table: Table) -> list[str]:
+        raise NotImplementedError
+
+    def send_prepared(self, statement: str, literal: str) -> Reply:
+        raise NotImplementedError
+
+    def describe(self, error: Any) -> tuple[Any, str]:
+        """Returns the code and the message of a driver's error."""
+        raise NotImplementedError
+
+    # Connections
+
+    _cursor: Any = None
+    _has_session = _is_prepared = False
+    _pause_s = 0.0
+    _missing: ClassVar[Mapping[str, str]] = {}
+    """The tables and indexes that the server has refused to create, with its errors."""
+
+    def connect(self) -> None:
+        try:
+            self.db = self.open_connection()
+        except self.driver_error as error:
+            raise self._classified(error, "") from None
+        self._cursor, self._has_session = self.db.cursor(), False
+
+    def close(self) -> None:
+        if self._cursor is not None:
+            with suppress(self.driver_error):
+                self.db.close()
+
+    def variable(self, *names: str) -> str:
+        """Returns the first of these variables that the compose file sets, also through NAME_FILE."""
+        for node in (self.node, *self.nodes.values()):
+            for name in names:
+                if value := node.environment.get(name):
+                    return value
+                if path := node.environment.get(f"{name}_FILE"):
+                    node.environment[name] = self.run_command(["cat", path], node=node).rstrip("\n")
+                    return node.environment[name]
+        return ""
+
+    def query(self, statement: str, *arguments: Any, **options: Any) -> Reply:
+        """Sends a statement without recording it. Its errors are classified as if it were in a transaction."""
+        if self._cursor is None:
+            self.connect()
+        try:
+            self._cursor.execute(statement, *arguments, **options)
+            return Reply(self._cursor.fetchall() if self._cursor.description else (), self._cursor.rowcount)
+        except self.driver_error as error:
+            raise self._classified(error, statement) from None
+
+    def ask(self, statement: str) -> Sequence[Sequence[Any]]:
+        """Returns the rows of a statement, or none if this server or this user cannot run it."""
+        try:
+            return self.query(statement).rows
+        except (Unsupported, Denied):
+            return ()
+
+    def execute(self, statement: str, *sent: Any, **options: Any) -> Reply:
+        """Sends and records a statement of an operation. `sent` has the driver's arguments, if those differ."""
+        record_response = self.record_request(statement)
+        try:
+            reply = self.query(*sent or [statement], **options)
+        except (Definite, Indefinite) as error:
+            record_response(error)
+            raise
+        if self._cursor.description:
+            record_response(" ".join(repr(str(row[0]).strip()) for row in reply.rows if row[0] is not None) or "no row")
+        else:
+            record_response(f"{reply.matched} changed" if reply.matched > 0 else "ok")
+        return reply
+
+    def send(self, statement: str, literal: str) -> Reply:
+        """Sends a statement of a form. If it is prepared, the `literal` becomes a parameter."""
+        if self._pause_s:
+            time.sleep(self._pause_s * (crc32(statement.encode()) / 2**32) ** 4)
+        if self._is_prepared and literal in statement:
+            return self.send_prepared(statement, literal)
+        return self.execute(statement)
+
+    def _classified(self, error: Exception, statement: str) -> Exception:
+        code, message = self.describe(error)
+        meaning = self.errors.get(code, Definite)
+        if issubclass(meaning, Refused):
+            return meaning(f"conflict: {message}")
+        if meaning is Definite:  # the connection may be broken, and closing it rolls back
+            self.close()
+            self._cursor = None
+        if statement == COMMIT:
+            meaning = Indefinite
+        return meaning(f"{code or 'connection'}: {message}")
+
+    def start_session(self) -> None:
+        if self._cursor is None or not self._has_session:
+            required, *optional = self.session_statements()
+            self.query(required)
+            for statement in optional:
+                self.ask(statement)
+            self._has_session = True
+
+    @contextmanager
+    def transaction(self, mode: str = LINEARIZABLE) -> Iterator[None]:
+        self._is_prepared, self._pause_s = self.sending(), self.pacing()
+        self.start_session()
+        try:
+            self.begin(on_replica=mode != LINEARIZABLE)
+            yield
+            self.execute(COMMIT)
+        except Definite:
+            if self._cursor is not None:
+                self.execute("rollback")
+            raise
+
+    # The schema
+
+    def schema_statements(self) -> dict[str, list[str]]:
+        """Returns the statements that create each table and optional index, by the name that `require` takes."""
+        statements = {"members": [sql_forms.MEMBERS]}
+        for table in type(self).tables.table.values():
+            statements[table.name] = [*self.create_table(table), *table.then]
+            indexes = (form.index.format(table=table.name) for form in type(self).conditions.table.values())
+            statements |= {index: [index] for index in indexes if index}
+        return statements
+
+    def setup_cluster(self) -> None:
+        if not re.fullmatch(r"[a-z_][a-z0-9_]{,62}", self.schema):
+            raise ValueError(f"the parameter schema takes a lower-case name, not {self.schema!r}")
+        deadline_s = time.monotonic() + DENIAL_S
+        while True:
+            try:
+                return self._create_schema()
+            except Denied as error:
+                if time.monotonic() > deadline_s:
+                    needs = f"for a user who may create the schema {self.schema} and its tables"
+                    raise ValueError(f"{error}. Pass --param user=NAME --param password=TEXT {needs}") from None
+                time.sleep(1)
+
+    def _create_schema(self) -> None:
+        if self.is_replica():
+            raise NotLeader("replica")
+        if not self.query(f"select 1 from information_schema.schemata where schema_name = '{self.schema}'").rows:
+            self.query(f"create schema {self.schema}")
+        self.start_session()
+        missing = {}
+        for name, statements in self.schema_statements().items():
+            try:
+                for statement in statements:
+                    self.query(statement)
+            except Unsupported as error:
+                missing[name] = str(error.args[0])
+        type(self)._missing = missing
+
+    def is_replica(self) -> bool:
+        raise NotImplementedError
+
+    def require(self, name: str) -> None:
+        if name in self._missing:
+            raise Unsupported(self._missing[name])
+
+    # Operations
+
+    def transact(self, steps: Sequence[Sequence[Any]]) -> list[list[Any]]:
+        with self.transaction():
+            return [[f, key, self._step(f, key, value)] for f, key, value in steps]
+
+    def _step(self, f: str, key: str, value: Any) -> Any:
+        if f not in ("r", "at-least"):
+            Row(self, key, f, int(value)).change(self.changes().sql)
+            return value
+        found = _decode(Row(self, key).select(self.reads().sql))
+        if f == "at-least" and (not isinstance(found or 0, int) or (found or 0) < value):
+            raise Refused("condition-failed")
+        return found if f == "r" else value
+
+    def read_together(self, keys: Sequence[str], mode: str = LINEARIZABLE) -> list[Any]:
+        with self.transaction(mode):
+            if mode == LINEARIZABLE:
+                return [self._step("r", key, None) for key in keys]
+            return [_decode(Row(self, key).select(sql_forms.SELECT)) for key in keys]  # a replica takes no locks
+
+    def read(self, key: str, mode: str = LINEARIZABLE) -> Any:
+        return self.read_together([key], mode)[0]
+
+    def write(self, key: str, value: int) -> None:
+        self.transact([["w", key, value]])
+
+    def cas(self, key: str, expected: int | None, new: int) -> bool:
+        with self.transaction():
+            row = Row(self, key, "w", int(new))
+            if is_match := _decode(row.lock()) == expected:
+                row.change(sql_forms.INSERT if expected is None else self.changes().sql)  # a missing row has no lock
+        return bool(is_match)
+
+    def counter_read(self, key: str, mode: str = LINEARIZABLE) -> Any:
+        return self.read(key, mode) or 0
+
+    def counter_add(self, key: str, amount: int) -> None:
+        self.transact([["add", key, amount]])
+
+    def set_read(self, key: str, mode: str = LINEARIZABLE) -> list[int]:
+        with self.transaction(mode):
+            return self._members(key)
+
+    def set_add(self, key: str, element: int) -> None:
+        with self.transaction():
+            self._add_member(key, element)
+
+    def owners(self, key: str, mode: str = LINEARIZABLE) -> list[int]:
+        return self.set_read(key, mode)
+
+    def claim(self, key: str, owner: int) -> None:
+        with self.transaction():
+            if self._members(key):
+                raise Refused("condition-failed")
+            self._add_member(key, owner)
+
+    def _members(self, key: str) -> list[int]:
+        where = self.member_conditions().sql.format(key=literal_of(key))
+        return [element for (element,) in self.send(f"select n from members where {where}", f"'{key}'").rows]
+
+    def _add_member(self, key: str, element: int) -> None:
+        self.send(f"insert into members (k, n, unindexed) values ('{key}', {int(element)}, '{key}')", literal_of(key))
+
+    # Faults. Not every server has these statements, so only searches use them unasked.
+
+    @fault(effects=[], target="leader", timeout=30, opt_in=True)
+    def vacuum(self) -> Any:
+        return self._maintain("vacuum")
+
+    @fault(effects=[], target="leader", timeout=30, opt_in=True)
+    def reindex(self) -> Any:
+        return self._maintain("reindex")
+
+    @fault(effects=[], target="leader", timeout=30, opt_in=True)
+    def alter_table(self) -> Any:
+        return self._maintain("alter-table")
+
+    @fault(effects=[], target="leader", timeout=30, opt_in=True)
+    def checkpoint(self) -> Any:
+        return self._maintain("checkpoint")
+
+    def _maintain(self, name: str) -> list[str] | bool:
+        """Returns the statements that have run. One that loses a conflict with the load is left out."""
+        lock, done, column = _maintenance.setdefault((self.host, self.port, name), Lock()), [], f"c{token_hex(4)}"
+        if not lock.acquire(blocking=False):
+            return False
+        tables = [each.name for each in type(self).tables.table.values() if each.name not in self._missing]
+        statements = (
+            each.format(table=t, column=column) for t in ["members", *tables] for each in self.maintenance[name]
+        )
+        try:
+            self.start_session()
+            for statement in dict.fromkeys(statements):
+                with suppress(Refused):
+                    self.query(statement)
+                    done.append(statement)
+        except (Definite, Unsupported):
+            if not done:
+                raise
+        finally:
+            lock.release()
+        return done or False
+
+
+def _decode(texts: Sequence[str]) -> Any:
+    """Several rows for one key are returned as they are, for the checkers to report."""
+    numbers = [
+        int(each) if re.fullmatch(r"-?\d+", each) else each for text in texts for each in text.lstrip(",").split(",")
+    ]
+    return numbers[0] if len(numbers) == 1 and not texts[0].startswith(",") else numbers or None
