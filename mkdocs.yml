@@ -84,6 +84,7 @@ nav:
       - reference/invariants.md
       - reference/assertions.md
       - reference/causes.md
+      - reference/sql.md
       - reference/redis.md
       - reference/etcd.md
       - reference/nats.md

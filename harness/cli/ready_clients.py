@@ -10,7 +10,7 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Final, NamedTuple
 
-from raftstorm.clients import redis_settings
+from raftstorm.clients import redis_settings, sql_settings
 from raftstorm.harness.backends.compose import Project
 from raftstorm.harness.backends.compose.software import arguments, recognise
 from raftstorm.harness.plugins.install_advice import install_command
@@ -27,6 +27,12 @@ from raftstorm.clients.{client.module} import {client.name}
 class MySystem({client.name}):
     client_ports = {ports}{failover}
 {warnings}{client.body}'''
+SQL_BODY: Final = """\
+    # The login comes from the compose file's variables, or from --param user=... --param password=...
+    # Transactions are serializable, unless you pass --param level=repeatable-read or read-committed.
+    # {release} is known to fail with these forms: see `raftstorm docs findings` (findings.md).
+    excluded_forms = [{forms}]
+"""
 
 
 class ReadyClient(NamedTuple):
@@ -53,6 +59,26 @@ READY_CLIENTS: Final = (
         body='    # For a password, pass --param password=... To leave forms out: excluded_forms = ["*-script"]\n',
         fails_over="sentinel|cluster",
         warnings=redis_settings.expected_losses,
+    ),
+    ReadyClient(
+        module="postgres",
+        name="Postgres",
+        page="sql",
+        library="psycopg",
+        ports=(5432, 5433, 26257),
+        body=SQL_BODY.format(release="PostgreSQL 18.6", forms='"tid-range"'),
+        fails_over="patroni|spilo|stolon|repmgr|cockroach|yugabyte",
+        warnings=sql_settings.postgres_limits,
+    ),
+    ReadyClient(
+        module="mysql",
+        name="MySQL",
+        page="sql",
+        library="pymysql",
+        ports=(3306, 4000),
+        body=SQL_BODY.format(release="MySQL 9.6.0", forms='"unique-key"'),
+        fails_over="galera|wsrep|xtradb|group.replication|tidb",
+        warnings=sql_settings.mysql_limits,
     ),
 )
 

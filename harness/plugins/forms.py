@@ -60,7 +60,7 @@ class Forms:
     ) -> None:
         if isinstance(table, str) or not isinstance(table, Iterable) or not table:
             raise BadInput(f"Forms takes a dict of forms by name, or a list of names, not {table!r:.60}.")
-        self.table = dict(table) if isinstance(table, Mapping) else {name: name for name in table}
+        self.table: dict[str, Any] = dict(table) if isinstance(table, Mapping) else {name: name for name in table}
         self.per_key, self.when = per_key, when
         for position, name in enumerate(self.table):
             if not isinstance(name, str) or not re.fullmatch(r"\w[\w.-]{,59}", name):

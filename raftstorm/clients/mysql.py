@@ -66,6 +66,7 @@ class MySQL(SQL):
         # An unknown syntax, table, variable, value or feature, and TiDB's unsupported level and change of schema
         **dict.fromkeys((1064, 1146, 1193, 1231, 1235, 1295, 8048, 8200), Unsupported),
     }
+    lock_timeout = "set lock_wait_timeout = 1, innodb_lock_wait_timeout = 1"
     maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
         "vacuum": ["optimize table {table}"],
         "reindex": ["create index {column} on {table} (k)", "drop index {column} on {table}"],
@@ -102,9 +103,9 @@ class MySQL(SQL):
         self.execute("start transaction with consistent snapshot" if level == REPEATABLE_READ else "begin")
 
     def create_table(self, table: Table) -> list[str]:
-        text = "varchar(3000)" if "val" in table.index else "text"
+        text = "varchar(3000)" if "val" in table.indexed else "text"
         columns = f"id bigint, k varchar(64) not null, sk varchar(64), unindexed varchar(64), val {text}"
-        keys = f"{table.keys}, key ({table.index})"
+        keys = f"{table.keys}, key ({table.indexed})"
         return [f"create table if not exists {table.name} ({columns}, {keys}) charset latin1{table.options}"]
 
     def send_prepared(self, statement: str, literal: str) -> Reply:

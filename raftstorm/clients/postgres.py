@@ -31,7 +31,7 @@ def _indexed(method: str, expression: str, operator: str = "=") -> Form:
     """Each kind of index has an expression of its own, so that the planner cannot use another."""
     index = f"create index if not exists {{table}}_{method} on {{table}} using {method} (({expression.format('sk')}))"
     return Form(
-        f"{expression.format('sk')} {operator} {expression.format('{key}')} and unindexed = {{key}}", index=index
+        f"{expression.format('sk')} {operator} {expression.format('{key}')} and unindexed = {{key}}", setup=index
     )
 
 
@@ -55,7 +55,10 @@ class Postgres(SQL):
     }
     reads = SQL.reads | {
         "for-share": Form(f"{SELECT} for share"),
-        "tid-scan": Form("select val from {table} where ctid = any(array(select ctid from {table} where {where}))"),
+        "tid-scan": Form(  # a ctid is unique only within a partition
+            "select val from {table} where ctid = any(array(select ctid from {table} where {where})) "
+            "and unindexed = {key}"
+        ),
         "sample-scan": Form("select val from {table} tablesample system (100) where unindexed = {key}"),
     }
     changes = Forms(
@@ -86,6 +89,7 @@ class Postgres(SQL):
         # An unknown feature, syntax, function, column, object, table or value of a setting
         **dict.fromkeys(("0A000", "42601", "42883", "42703", "42704", "42P01", "22023"), Unsupported),
     }
+    lock_timeout = "set lock_timeout = '5s'"
     maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
         "vacuum": ["vacuum (freeze, analyze) {table}"],
         "reindex": ["reindex table concurrently {table}"],
@@ -130,7 +134,7 @@ class Postgres(SQL):
         columns = f"id bigint, k text, sk text, unindexed text, val text, {table.keys}"
         return [
             f"create table if not exists {table.name} ({columns}){table.options}",
-            f"create index if not exists {table.name}_sk on {table.name} ({table.index})",
+            f"create index if not exists {table.name}_sk on {table.name} ({table.indexed})",
         ]
 
     def send_prepared(self, statement: str, literal: str) -> Reply:

@@ -67,6 +67,8 @@ class SQL(Client):
     errors: ClassVar[Mapping[Any, type[Exception]]]
     """What each code of an error means."""
     driver_error: ClassVar[type[Exception]]
+    lock_timeout: ClassVar[str]
+    """Maintenance sends this first. MySQL does not detect a deadlock of table locks with row locks."""
     maintenance: ClassVar[Mapping[str, Sequence[str]]]
 
     def open_connection(self, **options: Any) -> Any:
@@ -200,7 +202,7 @@ class SQL(Client):
         statements = {"members": [sql_forms.MEMBERS]}
         for table in type(self).tables.table.values():
             statements[table.name] = [*self.create_table(table), *table.then]
-            indexes = (form.index.format(table=table.name) for form in type(self).conditions.table.values())
+            indexes = (form.setup.format(table=table.name) for form in type(self).conditions.table.values())
             statements |= {index: [index] for index in indexes if index}
         return statements
 
@@ -332,6 +334,7 @@ class SQL(Client):
         )
         try:
             self.start_session()
+            self.ask(self.lock_timeout)
             for statement in dict.fromkeys(statements):
                 with suppress(Refused):
                     self.query(statement)

@@ -30,14 +30,14 @@ class Form(NamedTuple):
     sql: Any
     """A statement or a condition. A form of `changes` may be a function of a `Row` instead."""
     level: str = READ_COMMITTED
-    index: str = ""
+    setup: str = ""
     """A statement that creates what it needs on each {table}."""
 
 
 class Table(NamedTuple):
     name: str
     keys: str = "primary key (k)"
-    index: str = "sk"
+    indexed: str = "sk"
     options: str = ""
     """What follows the columns in CREATE TABLE."""
     then: Sequence[str] = ()
@@ -80,7 +80,7 @@ class Row:
         key, table = self._literal, self._table.name
         if "{where}" in template and not self._where:  # chosen only now, so that a failure names no unused form
             form = self.client.conditions()
-            self.client.require(form.index.format(table=table))
+            self.client.require(form.setup.format(table=table))
             self._where = form.sql.format(key=key)
         text, changed = str(self.argument), ""
         if self.f == "append":
@@ -152,7 +152,7 @@ TABLES: Final = {
     "primary-key": Table("items"),
     "second-table": Table("others"),
     "unique-key": Table("numbered", keys="primary key (id), unique (k)"),
-    "covering-index": Table("covered", index="sk, val"),
+    "covering-index": Table("covered", indexed="sk, val"),
     "large-values": Table("padded", value="concat(repeat(' ', 9000), {})"),
 }
 CONDITIONS: Final = {

@@ -15,8 +15,6 @@ bootstrap:
       parameters: {shared_buffers: 32MB, wal_keep_size: 256MB, deadlock_timeout: 50ms}
   initdb: [data-checksums, no-sync]
   pg_hba: ["host replication all all scram-sha-256", "host all all all trust"]
-  post_bootstrap: psql -c "create table elements (key text, element bigint); create index on elements (key)"
-    -c "create table lists (key text primary key, elements bigint[])" -d
 postgresql:
   listen: "0.0.0.0:5432"
   data_dir: /data/postgresql

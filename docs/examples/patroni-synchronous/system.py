@@ -3,68 +3,30 @@
 import json
 from contextlib import contextmanager
 
-import psycopg
-from psycopg import errors
-
-from raftstorm.client import Client, Refused, fault, parameter
-
-APPEND = (
-    "insert into lists values (%s, %s) on conflict (key) do update set elements = lists.elements || excluded.elements"
-)
+from raftstorm.client import fault, parameter
+from raftstorm.clients.postgres import Postgres
 
 
-class Patroni(Client):
+class Patroni(Postgres):
     synchronous_mode = parameter("quorum", choices=["on", "off"])
     check_timeline = parameter(False)
     reads_wait = parameter(True)
     workloads = ("set", "append")
-    isolation = "serializable"
-    client_ports = (5432,)
-    startup_timeout_s = 120
-    not_leader_errors = (errors.ReadOnlySqlTransaction, errors.FeatureNotSupported)
-    definite_errors = (errors.SerializationFailure, errors.DeadlockDetected)
-
-    def connect(self):
-        self.db = psycopg.connect(host=self.host, port=self.port, user="postgres", autocommit=True, connect_timeout=2)
-
-    def close(self):
-        self.db.close()
+    excluded_forms = ("tid-range",)  # a bug of PostgreSQL, and not of Patroni
 
     def setup_cluster(self):
+        super().setup_cluster()
         self.configure(synchronous_mode=self.synchronous_mode, check_timeline=self.check_timeline)
         if self.synchronous_mode != "off" and not any("Standby" in member["Role"] for member in self.list_members()):
             raise TimeoutError("no standby is synchronous yet")
 
-    def status(self):
-        return "standby" if self.db.execute("select pg_is_in_recovery()").fetchone()[0] else "primary"
-
     @contextmanager
-    def transaction(self, isolation):
-        with self.db.transaction():
-            self.db.execute(f"set transaction isolation level {isolation} read write")  # a standby rejects this
+    def transaction(self, mode="linearizable"):
+        with super().transaction(mode):
             yield
-            if self.reads_wait:  # for a standby, since a restarted primary also shows commits that no standby has
-                self.db.execute("select pg_logical_emit_message(true, '', '')")
-
-    def set_add(self, key, element):
-        self.db.execute("insert into elements values (%s, %s)", (key, element))
-
-    def set_read(self, key):
-        with self.transaction("read committed"):
-            return [element for (element,) in self.db.execute("select element from elements where key = %s", (key,))]
-
-    def transact(self, steps):
-        with self.transaction("serializable"):
-            return [[f, key, self.step(f, key, value)] for f, key, value in steps]
-
-    def step(self, f, key, value):
-        if f == "append":
-            self.db.execute(APPEND, (key, [value]))
-            return value
-        row = self.db.execute("select elements from lists where key = %s", (key,)).fetchone()
-        if f == "at-least" and not row:
-            raise Refused("condition-failed")
-        return row and row[0]
+            # A read waits for a standby too, since a restarted primary also shows commits that no standby has.
+            if self.reads_wait and mode == "linearizable":
+                self.execute("select pg_logical_emit_message(true, '', '')")
 
     @fault(effects=[], target=["leader", "one"])
     def crash_postgres(self):
@@ -82,7 +44,7 @@ class Patroni(Client):
     def bulk_load(self):
         """Writes a few megabytes of WAL, and changes nothing."""
         with self.db.transaction(force_rollback=True):
-            self.db.execute("insert into elements select 'bulk', generate_series(1, 30000)")
+            self.db.execute(f"insert into {self.schema}.members select 'bulk', generate_series(1, 30000)")
 
     @fault(effects=[], timeout=30)
     def require_two_standbys(self):

@@ -13,7 +13,6 @@ bootstrap:
       parameters: {shared_buffers: 32MB, wal_keep_size: 256MB}
   initdb: [data-checksums, no-sync]
   pg_hba: ["host replication all all md5", "host all all all md5"]
-  post_bootstrap: psql -c "create table elements (key text, element bigint)" -d
 postgresql:
   listen: "0.0.0.0:5432"
   data_dir: /data/postgresql

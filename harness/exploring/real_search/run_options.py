@@ -112,6 +112,18 @@ def choose_limits(space: SearchSpace, number: int, timing: Timing, rng: Random) 
     }
 
 
+def choose_contention(turn: int) -> dict[str, Any]:
+    """Returns the load of a run without faults. A transaction may wait for several others, so the timeout is long."""
+    return {
+        "rate": 0.0,
+        "concurrency": _in_turn(("10", "6", "15"), turn),
+        "keys": _in_turn((5, 3, 10, 2), turn),
+        "ops-per-key": _in_turn((100, 30, 30, 300, 15), turn),
+        "call-timeout": 10.0,
+        "final-restart": False,
+    }
+
+
 def _call_timeout_s(timing: Timing, factor: int) -> float:
     base_s = max(MIN_TIMEOUT_S, 4 * timing.latency_s, min(timing.failover_s, 3.0) * 0.4)
     return round(factor * base_s, 2)

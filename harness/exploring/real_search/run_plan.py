@@ -7,6 +7,9 @@
 
 If the nodes with clients may have a leader, the first run or two are a *calibration*, which measures how long a
 failover takes. It has full load and fast links, and avoids nothing.
+
+A system that declares an isolation level also gets *contention* runs: one transactional workload at full load, without
+faults. Its bugs need transactions that collide, which a run with faults has few of.
 """
 
 from __future__ import annotations
@@ -38,6 +41,7 @@ from raftstorm.harness.exploring.real_search.timing import (
     Timing,
     calibration_s,
     estimate_timing,
+    is_contention,
     observed,
     setting_names,
 )
@@ -45,6 +49,7 @@ from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.plugins.forms import narrowed, ops_per_key, select_forms
 from raftstorm.harness.plugins.topology import numbered_nodes
+from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.random_streams import stream
 
@@ -92,6 +97,8 @@ class NextRun:
     def plan(self, seed: int, services: Sequence[str]) -> RealTrial:
         """`services` are the nodes of a compose file, if an earlier run has identified them."""
         unrestricted, choices = self._choose_options(services, stream(seed, "search"))
+        if self._is_contention_due(unrestricted):
+            return self._contention_run(seed, choices, unrestricted.rng)
         context, planner = self._create_planner(unrestricted, setting_names(choices["param"]))
         survey = self._pending_survey(unrestricted, self.running)  # it avoids nothing, since it plays each fault once
 
@@ -108,7 +115,7 @@ class NextRun:
         script = self._compile(episodes, context, limit_s)
 
         choices |= self._workloads_and_shapes(episodes, context)
-        choices |= self._forms(choices, stream(seed, "forms"))
+        choices |= self._forms(choices, stream(seed, "forms"), self.number)
         choices["nemesis"] = list(script.kinds or self.space.kinds)
         return RealTrial(
             msgspec.structs.replace(self.space.plan.experiment, seed=seed),
@@ -127,16 +134,36 @@ class NextRun:
             leaderless_cells=leaderless_cells,
         )
 
-    def _forms(self, choices: Mapping[str, Any], rng: Random) -> dict[str, Any]:
+    def _forms(self, choices: Mapping[str, Any], rng: Random, turn: int) -> dict[str, Any]:
         """Chooses a subset of the forms that the user allows, and a life for keys that lets the run use them all."""
         system, entries = self.space.plan.system, self.space.plan.experiment.forms
         names = [name for family in select_forms(system, entries).values() for name in family[1:]]
         options: dict[str, Any] = {}
-        if (size := ceil(len(names) * FORM_SHARES[self.number % len(FORM_SHARES)])) < len(names):
+        if (size := ceil(len(names) * FORM_SHARES[turn % len(FORM_SHARES)])) < len(names):
             options["forms"] = narrowed(entries, sorted(rng.sample(names, size)))
         if "ops-per-key" in choices:
             options["ops-per-key"] = ops_per_key(system, choices["ops-per-key"])
         return options
+
+    def _is_contention_due(self, context: RunContext) -> bool:
+        """They get half of the time on one node, where no fault can make replicas differ, and otherwise a third."""
+        if not self.space.transactional_workloads:
+            return False
+        seconds = [(run.choices, run.wall_s) for run in self.finished]
+        seconds += [(trial.choices, trial.choices.get("time-limit", 0) + self.overhead_s) for trial in self.running]
+        spent_s = sum(each for choices, each in seconds if is_contention(choices))
+        return spent_s * (2 if len(context.replicas) == 1 else 3) < sum(each for _, each in seconds)
+
+    def _contention_run(self, seed: int, choices: Mapping[str, Any], rng: Random) -> RealTrial:
+        earlier = [*(run.choices for run in self.finished), *(trial.choices for trial in self.running)]
+        turn, workloads = sum(map(is_contention, earlier)), self.space.transactional_workloads
+        length_s = max(min(LENGTH_S), min(LENGTH_IN_OVERHEADS) * self.overhead_s)
+        length_s = max(MIN_LENGTH_S, min(length_s, max(LENGTH_S), self.time_left_s() - self.overhead_s))
+        own = {**choices, **self._unless_given({**run_options.choose_contention(turn), "time-limit": round(length_s)})}
+        # Lists show the most, so the first workload gets two runs of three.
+        own |= {"workload": [rng.choice(workloads) if turn % 3 == 2 else workloads[0]], "nemesis": [NONE]}
+        experiment = msgspec.structs.replace(self.space.plan.experiment, seed=seed)
+        return RealTrial(experiment, self.space.options, self.number, own | self._forms({}, rng, turn), Script())
 
     def is_surveying(self) -> bool:
         """Returns True until the survey is complete, or the runs fail before they can play an episode."""

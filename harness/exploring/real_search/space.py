@@ -29,6 +29,7 @@ from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.declarations import Parameter, setting_text
 from raftstorm.harness.plugins.fault import IN_ROLE, FaultKind, declared_by, stage_of
 from raftstorm.harness.plugins.node.trigger_steps import CALL_ACTIONS
+from raftstorm.harness.plugins.session import Claims, Transactions
 from raftstorm.harness.plugins.system import System, traits
 from raftstorm.harness.plugins.topology import AssignsRoles
 from raftstorm.harness.run.config.experiment import OPTIONS
@@ -86,6 +87,12 @@ class SearchSpace:
     @property
     def has_faulty_disks(self) -> bool:
         return "power" in self.actions and self.plan.faulty_disks
+
+    @cached_property
+    def transactional_workloads(self) -> list[str]:
+        """It is empty unless the test states an isolation level."""
+        needs = {name: getattr(plugins.load("workload", name), "needs", ()) for name in self.workloads}
+        return [name for name in needs if self.plan.experiment.expect and {Transactions, Claims} & {*needs[name]}]
 
     @cached_property
     def is_durable(self) -> bool:

@@ -6,15 +6,16 @@ because other settings change the failover time, and a busy machine lengthens ev
 
 from __future__ import annotations
 
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from math import inf
 from statistics import median, median_high
-from typing import Final, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.schedule import Condition
+from raftstorm.harness.run.config.plugin_selection import NONE
 
 CALIBRATION_S: Final = (15.0, 45.0)
 """How long each calibration run waits for a failover. The second is needed only if there was none."""
@@ -40,9 +41,16 @@ class Observed(NamedTuple):
     kinds: Collection[str] = ()
 
 
+def is_contention(choices: Mapping[str, Any]) -> bool:
+    """Returns True for a run that the search has given no faults on purpose. Its timing says nothing about others."""
+    return list(choices.get("nemesis", ())) == [NONE]
+
+
 def observed(outcomes: Iterable[Outcome]) -> list[Observed]:
     return [
-        Observed(setting_names(run.choices.get("param", ())), run.reach, run.faults) for run in outcomes if run.reach
+        Observed(setting_names(run.choices.get("param", ())), run.reach, run.faults)
+        for run in outcomes
+        if run.reach and not is_contention(run.choices)
     ]
 
 

@@ -23,7 +23,8 @@ from tests.paths import ROOT, manual_page
 
 pytestmark = pytest.mark.usefixtures("in_tmp_path")
 EXAMPLES = ROOT / "docs/examples"
-PATRONI_FAULTS = ["crash-postgres", "switchover", "bulk-load", "require-two-standbys"]
+SQL_FAULTS = ["vacuum", "reindex", "alter-table", "checkpoint"]
+PATRONI_FAULTS = [*SQL_FAULTS, "crash-postgres", "switchover", "bulk-load", "require-two-standbys"]
 GROUPS = 'groups = [["redis1"], ["redis2", "redis3"]]'
 
 
@@ -52,7 +53,7 @@ def test_each_client_is_short_and_needs_a_compose_file(name: str, workload: str)
     [
         ("patroni-synchronous", "psycopg", ["set", "append"], PATRONI_FAULTS),
         ("postgres-standby", "psycopg", ["custom"], []),
-        ("galera", "pymysql", ["set", "append"], []),
+        ("galera", "pymysql", ["set", "append"], SQL_FAULTS),
         ("nats", "nats", ["stream"], ["truncate-block"]),
         ("rabbitmq", "pika", ["queue", "stream"], []),
         ("vault", "hvac", ["register"], []),
