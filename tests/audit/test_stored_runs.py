@@ -83,3 +83,13 @@ def test_what_is_said_instead(name, said, not_said, tmp_path):
     text = SUMMARIES[name]
     assert said in text
     assert not_said not in text
+
+
+def test_a_forged_witness_is_found(tmp_path):
+    run, verdict = checked_again(ROOT / "tests/released/version_0_11_0/runs/waited", tmp_path)
+    assert audit(run, verdict) == []
+    promises = {each["name"]: each for each in verdict["promises"]}
+    promises["node-recovery"]["witness"]["operations"].pop()
+    promises["register"]["witness"]["count"] += 1
+    promises["failover"]["outcome"] = "held"
+    assert {each.split()[0].rstrip(":") for each in audit(run, verdict)} == {"register", "node-recovery", "failover"}

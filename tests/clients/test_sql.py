@@ -14,6 +14,8 @@ from raftstorm.clients.mysql import MySQL
 from raftstorm.clients.postgres import Postgres
 from raftstorm.harness.errors import RaftstormError
 from raftstorm.harness.plugins.forms import Call, FormChooser, families_of, select_forms
+from raftstorm.harness.plugins.workload import WorkloadOptions
+from raftstorm.workloads.append import WORKLOAD as APPEND
 from tests.clients.sql_servers import MARIADB, POSTGRES, MariaDBServer, PostgresServer
 from tests.paths import manual_page
 
@@ -147,3 +149,10 @@ def test_a_wrong_login_gets_advice(user, words, tmp_path, monkeypatch):
     monkeypatch.setattr(sql, "DENIAL_S", 0)
     with pytest.raises(RaftstormError, match=f"{words}.*--param user="):
         run(PostgresServer(Postgres), tmp_path, param=[f"user={user}"])
+
+
+def test_keys_of_transactions_follow_ops_per_key_only_on_real_nodes():
+    def lifetime(**options):
+        return APPEND.generator(WorkloadOptions(**options), 1).writes_per_key
+
+    assert [lifetime(ops_per_key=25), *(lifetime(nodes=["n1"], ops_per_key=n) for n in (25, 300))] == [48, 4, 48]

@@ -66,7 +66,7 @@ def volatile_roles(plan: Plan) -> list[set[str]]:
     """If durability is withdrawn, returns the nodes of each role, which we then do not choose to crash all at once.
 
     A role of one node is left out if the user has asked for crashes that can hit nothing else."""
-    if plan.backend.simulated or DURABILITY not in withdrawals(plan):
+    if DURABILITY not in withdrawals(plan) or plan.backend.simulated:
         return []
     roles = {each.role: {node.name for node in plan.topology if node.role == each.role} for each in plan.topology}
     named = {entry.partition(IN_ROLE)[2] for entry in plan.experiment.nemesis}

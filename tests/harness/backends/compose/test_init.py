@@ -117,3 +117,12 @@ class TestDiscovery:
         Path("broken.yaml").write_text("services:\n\ts0:")
         with pytest.raises(BadInput, match=r"rejected compose\.yaml, merged with broken\.yaml"):
             resolve("compose.yaml", overrides=["broken.yaml"])
+
+
+@pytest.mark.parametrize(
+    ("image", "base", "port"), [("cockroachdb/cockroach", "Postgres", 26257), ("mariadb:11", "MySQL", 3306)]
+)
+def test_a_database_gets_a_subclass_without_the_forms_that_are_known_to_fail(init, image, base, port):
+    init({"db": {"image": image}})
+    *_, client = run_path("system.py").values()
+    assert (client.__base__.__name__, client.client_ports, len(client.excluded_forms)) == (base, (port,), 1)

@@ -4,6 +4,7 @@ import re
 import sys
 from types import SimpleNamespace
 
+import msgspec
 import pytest
 
 from raftstorm.checkers.verdict import Verdict
@@ -269,3 +270,12 @@ def test_local_processes_are_not_preferred_on_a_machine_where_they_do_not_work(m
     local = SimpleNamespace(unavailable=dict, diagnose=lambda: [SimpleNamespace(ok=False)])
     monkeypatch.setattr(real_space, "load_backend", lambda _: local)
     assert not real_space._prefers_local(normalize({"system": "etcd", "server": sys.executable}))
+
+
+@pytest.mark.parametrize(("options", "has_contention"), [({}, False), ({"guarantee": "serializable"}, True)])
+def test_a_stated_isolation_level_gets_runs_at_full_load_without_faults(options, has_contention):
+    space = space_of(nemesis="kill", workload="register,append", **options)
+    _, [first] = search(space, 1)
+    second = RealStrategy(space, [msgspec.structs.replace(first, wall_s=30)]).trial(1, 101)
+    load = second.choices["rate"], second.choices["workload"], bool(second.script.faults)
+    assert (load == (0, ["append"], False)) == has_contention

@@ -258,3 +258,25 @@ def test_a_leader_is_fixed_if_no_fault_has_shown_a_failover(pause, waits_s):
     results = SurveyResults([Outcome(number=0, seed=1, choices={}, verdict=Verdict.VALID, reach=reach)])
     assert results.waits_for_fixed_leaders() == waits_s
     assert results.table({}).cells[0].shown.text == "whole fault + 15.0 s"
+
+
+def test_a_result_for_any_node_is_not_shown_as_the_leaders():
+    earlier = run_with(0.0, False)
+    cells = (msgspec.structs.replace(CELLS[0], target="one node"),)
+    earlier = msgspec.structs.replace(earlier, reach=msgspec.structs.replace(earlier.reach, cells=cells))
+    table = SurveyResults([earlier, run_with(name="another", number=1)]).table({})
+    assert (next(table.notes()), table.pending) == ("Faults hit one node of <db>.", 1)
+
+
+@pytest.mark.parametrize("size", [2, 3])
+def test_without_durability_no_episode_crashes_a_whole_role(size):
+    tiers = [tier("front", size, led=True, calls=["back"]), tier("back")]
+    context = context_for(tiers)
+    volatile = {"is_durable": False, "volatile_nodes": {node for each in tiers for node in each.nodes}}
+    context = replace(context, space=Overridden(context.space, **volatile))
+    rows = [*applicable_rows(context, [*survey_rows(context), *connection_rows(context)]), *compositions(context, [])]
+    episodes = [*filter(context.allows, (row.episode(context) for row in rows))]
+    crashes = [fault for each in episodes for fault in each.faults if fault.kind in ("kill", "power", "terminate")]
+    hit = [set(victims(fault, context, tiers)) for fault in crashes if "deposed" not in str(fault)]
+    assert hit
+    assert all(nodes < set(tiers[0].nodes) for nodes in hit)

@@ -14,9 +14,12 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.promises import CATALOGUE, CONSISTENCY, RECOVERY_LIMIT, never_checked
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.servers.node_logs import NodeLogs
+from raftstorm.client import Client, ClientSystem
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.live.online_checker import find_anomaly
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Status
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.stated_promises import withdrawals
 from raftstorm.results.views.summary import summary
@@ -247,3 +250,25 @@ def test_without_durability_random_faults_spare_one_node():
     runs = [run_case(case, Counting, not_promised=entries, **options) for entries in ((), ("durability",))]
     assert [run.system.most_down for run in runs] == [3, 2]
     assert "kill" not in read_plan({"cluster": "local", "nodes": 1, "not_promised": "durability"}).kinds
+
+
+@pytest.mark.heavy
+def test_waiting_for_a_node_that_is_away_is_no_outage_and_a_cause_names_no_later_fault():
+    case = replace(HEALTHY, faults=(Fault("pause", "n1", 4, 9),), final_restart=True)
+    assert "availability" in named(run_case(case, longest_gap=1, time_limit=7.6).verdict, "held")
+    cause = run_case(replace(case, shape="one node"), longest_gap=1, explain=True).verdict["cause"]["text"]
+    assert ("paused" in cause, "final restart" in cause) == (True, False)
+
+
+@pytest.mark.heavy
+def test_final_reads_that_are_still_converging_are_not_announced():
+    outcome = run_case(replace(HEALTHY, seed=2, workloads=("set",), pauses_load=True), IdleReplica)
+    events, experiment = outcome.history.events, Experiment(workload=("set",), read_mode="eventual")
+    first_final = next(event.index for event in events if event.final)
+    assert (outcome.verdict["verdict"], find_anomaly(experiment, events[: first_final + 60])) == ("valid", None)
+
+
+def test_false_counts_as_an_attribute_of_a_client_and_its_defaults_replace_nothing():
+    client = type("Cache", (Client,), {"durable": False, "generate": lambda self: 1})
+    system = type("Slow", (ClientSystem,), {"convergence_timeout_s": 99})(client)
+    assert (system.durable, system.convergence_timeout_s) == (False, 99)
