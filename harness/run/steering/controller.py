@@ -159,7 +159,7 @@ class Controller:
             for other in phrasing.alternatives(words, verbs):
                 with suppress(BadInput):
                     nearest = self._checked(phrasing.standard(other), verbs)
-                    if nearest != ["stop"] or len(typed) == 1:
+                    if nearest != ["stop"]:  # a guess must not end the run
                         message = f"{error} Try `{' '.join(nearest)}`."
                         break
             else:

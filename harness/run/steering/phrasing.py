@@ -29,12 +29,12 @@ from raftstorm.harness.run.steering.parser import (
 
 RANDOM: Final = "random-faults"
 _SYNONYMS: Final = {
-    "kill": "killed crash down sigkill",
+    "kill": "killed crash fail down sigkill",
     "stop": "stopped shutdown disable",
-    "pause": "paused freeze suspend hang stall sigstop",
+    "pause": "paused freeze sleep suspend hang stall sigstop",
     "partition": "partitioned split netsplit separate",
     "isolate": "disconnect",
-    "clock": "clocks skew shift offset time jump",
+    "clock": "clocks skew drift shift offset time jump",
     "delay": "slow latency lag",
     "packets": "loss",
     "restart": "restarted reboot bounce",
@@ -42,12 +42,12 @@ _SYNONYMS: Final = {
     "resume": "resumed unpause unfreeze thaw wake sigcont",
     "reconnect": "reconnected rejoin",
     "heal": "healed clear end cancel lift remove revert restore recover repair fix",
-    "load": "rate throughput ops qps rps",
+    "load": "rate throughput qps rps",
     RANDOM: "random chaos nemesis auto",
 }
 _VERBS: Final = EARLIER_VERBS | {word: verb for verb, words in _SYNONYMS.items() for word in (verb, *words.split())}
 _UNDOES: Final = {"start": Effect.STOPS_PROCESS, "resume": Effect.PAUSES_PROCESS, "reconnect": Effect.CUTS_LINKS}
-_FILLER: Final = re.compile("the|of|by|to|and|is|are|set|inject|nodes?|faults?|rest|others|ahead|forward|ops/s")
+_FILLER: Final = re.compile("the|of|by|to|and|is|are|set|inject|nodes?|faults?|rest|others|ahead|forward|ops/s|ops")
 _NOTATION: Final = {
     r"( [-+]?[\d.]+) ?(?:(s)(?:ec(?:ond)?s?)?|(m)(?:in(?:ute)?s?)?|(ms))\b": r"\1\2\3\4",
     r"\b\d+ links of ": "",
@@ -55,6 +55,7 @@ _NOTATION: Final = {
     r"^stop (?:all )?faults$": "heal",
     r"^faults (?=on$|off$)": f"{RANDOM} ",
     r" every ": " period_s=",
+    r"[]})] *[\[{(]": " / ",
     r"(?<=\d) ?(?:ops)?/s(?:ec)?\b|:(?= |$)|[][{}()]": "",
     r"\b(\d[\d.]*[a-z]*) (?:behind|back)\b": r"-\1",
     r"\b(?:behind|back) (?:by )?(?=\d)": "-",
@@ -138,7 +139,7 @@ class Phrasing:
 
     def _ending(self, verb: str, rest: list[str]) -> list[str]:
         rest = [word for word in rest if word not in ("back", "up", "on")]
-        if verb in ("heal", "undo") and rest in ([], ["all"], ["everything"]):
+        if verb in ("heal", "undo") and rest in ([], ["all"], ["everything"], ["*"]):
             return ["heal"] if rest else [verb]
         if ids := self._matching(rest or ["all"], _UNDOES.get(verb)):
             return ["undo", *ids]
@@ -158,7 +159,7 @@ class Phrasing:
         return list(dict.fromkeys(fault for ids in named for fault in ids)) if all(named) else []
 
     def _fault(self, verb: str, rest: list[str]) -> list[str]:
-        redundant = {"kill": ("-9",), "delay": ("down",), "cut": ("off", "/")}.get(verb, ())
+        redundant = {"kill": ("-9",), "delay": ("down",), "cut": ("off",)}.get(verb, ())
         variants = all_variants(self.kinds[verb]) if verb in self.kinds else {}
         rest = [
             word
@@ -176,7 +177,7 @@ class Phrasing:
         has_size = verb == "delay" or getattr(self.kinds.get(verb), "positional", None) == "offset_s"
         if FOR not in rest and len(times) == 1 + has_size:
             rest.insert(times[-1], FOR)
-        return _with_links("partition" if verb == "isolate" and "/" in rest else verb, rest)
+        return _with_links("partition" if verb in ("isolate", "cut") and "/" in rest else verb, rest)
 
     def _expanded(self, word: str) -> Sequence[str]:
         plurals = {"all": self.view.nodes, "followers": roles(self.view.replicas)[1:]}
@@ -191,10 +192,12 @@ class Phrasing:
             variants = [*all_variants(self.kinds[verb])] if verb in self.kinds else []
             names = [*target_names(self.view), *variants, FOR, HOLD, "all", "followers"]
             rest = [next(iter(get_close_matches(word, names, 1, 0.65)), word) for word in typed[1:]]
-            nodes = [*filter(self._is_place, rest)] or [self.view.nodes[0]]
-            amounts = [*filter(DURATION.fullmatch, rest)][:1]
-            for words in (typed[1:], rest, nodes + amounts, amounts, nodes, [*nodes, "1s"], variants[:1]):
+            nodes, amounts = [*filter(self._is_place, rest)], [*filter(DURATION.fullmatch, rest)][:1]
+            # No target is invented or dropped, since a hint that hits another node is worse than none.
+            for words in (typed[1:], rest, nodes + amounts, nodes, [*nodes, "1s"]):
                 yield [verb, *words]
+        if not any(map(self._is_place, typed)) and self._matching(typed[1:]):
+            yield ["undo", *typed[1:]]
 
 
 def _names_of(fault: Mapping[str, Any]) -> tuple[str, ...]:

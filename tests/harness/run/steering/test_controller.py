@@ -387,3 +387,13 @@ def test_the_suggested_command_works(typed: str, hint: str) -> None:
         await steering.execute(hint.split())
 
     run_controller(body)
+
+
+@pytest.mark.parametrize("typed", ["kill n9", "storm", "stop now", "partition n1 n2 n3 n4 n5"])
+def test_no_hint_invents_a_target_or_ends_the_run(typed: str) -> None:
+    async def body(steering: Controller, cluster: FakeCluster) -> None:
+        with pytest.raises(BadInput) as refusal:
+            await steering.execute(typed.split())
+        assert "Try" not in str(refusal.value)
+
+    run_controller(body)
