@@ -40,7 +40,7 @@ from raftstorm.results.analysis.failure_signature import (
 from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_by_use
 from raftstorm.results.nightly.artifacts import REPRODUCER, repeat_command
-from raftstorm.results.nightly.bug_report import explained_alone, read_evidence
+from raftstorm.results.nightly.bug_report import encode, explained_alone, read_evidence, report_blocks
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
@@ -151,6 +151,17 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         path = self.path(store)
         return _command(path) if path else None
 
+    def bug_report(self, store: SearchStore) -> str | None:
+        if self.reduced_run or not self.used_forms:
+            return _file_in(store.kept_run(self.reduced_run), BUG_REPORT)
+        return _file_in(store.kept_run(self.found_in), f"{self.number}-{BUG_REPORT}")
+
+    def write_unreduced_report(self, store: SearchStore) -> None:
+        """The requests of a form tell a maintainer much, even if there was no time to shrink. Raises StoreError."""
+        run = store.kept_run(self.found_in) if self.used_forms and not self.reduced_run else None
+        if run and (blocks := report_blocks(RunFolder(run), self.group.primary, self.used_forms[:1])):
+            write_atomically(run / f"{self.number}-{BUG_REPORT}", encode(blocks))
+
     def alternatives(self, store: SearchStore) -> dict[str, str]:
         """Returns the command for each further schedule whose run still exists."""
         paths = {
@@ -178,7 +189,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             yield f"   trigger: {self.trigger}. It {Rate(self.schedule.failed, self.schedule.runs)}"
         if command := self.command(store):
             yield f"   {command}"
-        if report := _file_in(store.kept_run(self.reduced_run), BUG_REPORT):
+        if report := self.bug_report(store):
             yield f"   bug report: {report}"
         for recipe, command in self.alternatives(store).items():
             yield f"   or {recipe}: {command}"
@@ -206,7 +217,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "run": str(path) if path else None,
             "schedule": _file_in(reduced_run, SCHEDULE),
             "experiment": _file_in(reduced_run, REPRODUCER),
-            "bug_report": _file_in(reduced_run, BUG_REPORT),
+            "bug_report": self.bug_report(store),
             "command": self.command(store),
             "other_schedules": self.alternatives(store),
         }
@@ -278,6 +289,8 @@ def bug_entries(
     if save:
         with suppress(StoreError):  # the list can be made again from the journals
             write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(journal_lengths, entries)))
+            for entry in entries:
+                entry.write_unreduced_report(store)
     return entries
 
 

@@ -86,10 +86,10 @@ def stored_bug_report(run: Path | None) -> str:
     return RunFolder(run).public_bug_report() if run else ""
 
 
-def report_blocks(folder: RunFolder, failure: Failure) -> list[str]:
+def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ...] = ()) -> list[str]:
     """Returns a title and the paragraphs of a report, or nothing if the run lacks this failure. Raises StoreError."""
     verdict = decode_verdict(folder.verdict())
-    position = next(iter(examples_of(failure, verdict)), None)
+    position = next(iter(examples_of(replace(failure, forms=failure.forms or used_forms), verdict)), None)
     if position is None:
         return []
     evidence = read_evidence(folder)
