@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 
 import msgspec
 
@@ -33,3 +33,14 @@ class FormCoverage(msgspec.Struct):
             yield Gap("forms", f"The workload {name} was left out, because its plain form is {error.rstrip('.')}.")
         for name, error in self.failing.items():
             yield Gap("forms", f"The form {name} was left out, because it kept failing before any fault: {error}.")
+
+
+def describe_search(runs: Sequence[FormCoverage]) -> str:
+    tested = {name for run in runs for name in run.tested}
+    left_out = {
+        "unsupported": {name for run in runs for name in run.unsupported} - tested,
+        "kept failing before any fault": {name for run in runs for name in run.failing} - tested,
+        "unsupported workloads": {name for run in runs for name in run.unsupported_workloads},
+    }
+    reasons = [f"{reason}: {list_names(sorted(names))}" for reason, names in left_out.items() if names]
+    return "; ".join([f"{len(tested)} of {runs[0].declared} ran", *reasons])

@@ -14,7 +14,7 @@ from typing import Any, Final, Unpack
 import msgspec
 
 from raftstorm.checkers.catalog.nil_reads import apply_nil_meaning
-from raftstorm.checkers.events import NEMESIS, Event, EventType
+from raftstorm.checkers.events import NEMESIS, Event, EventType, EventWithRequests
 from raftstorm.checkers.formats.edn import MAX_DEPTH
 from raftstorm.checkers.formats.field_map import READ_MODES, FieldMap, role_of
 from raftstorm.checkers.formats.file_decoding import reject_long_lines
@@ -61,6 +61,7 @@ def decode_standard_lines(data: bytes, given: FieldMap, **options: Unpack[ReadOp
     except HistoryError:
         return None
     unknown, mapping = _unknown_fields(data, history), given.completed((*REQUIRED, "key") if keyed else REQUIRED)
+    unknown = [name for name in unknown if name not in EventWithRequests.__struct_fields__]
     if _needs_normalizing(history, functions, given):
         return None
     if unknown and (_lacks_results(sample) or _may_matter(unknown, data, keyed or TRANSACTION in functions)):

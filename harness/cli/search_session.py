@@ -17,6 +17,7 @@ from typing import Any
 
 import msgspec
 
+from raftstorm.checkers.coverage.form_coverage import describe_search
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.promises import never_checked
 from raftstorm.checkers.verdict import Verdict
@@ -362,6 +363,8 @@ class RealSession(Session):
     def _hints(self) -> Iterator[str]:
         if avoided := avoided_in(self.explorer.totals.real):
             yield f"avoided, and so hardly tested: {plain('; '.join(avoided), 1200)}"
+        if forms := [run.forms for run in self.explorer.totals.real if run.forms]:
+            yield f"forms: {plain(describe_search(forms), 600)}"
         if unchecked := never_checked([run.promises for run in self.explorer.totals.real]):
             yield f"promises that no run checked: {plain(', '.join(unchecked), 600)}"
         if self.verdict is Verdict.INVALID:

@@ -14,7 +14,7 @@ The classes are: no fault, a network or process fault, a power failure, and a di
    `ShortSchedule.produced` makes an exception for a schedule that seems to set off two bugs.
 3. Nothing else merges.
 
-If a reduction shows that a failure needs some forms of the client, they become part of its key. Occurrences that did
+Forms of the client that a reduction has not been able to remove become part of its key. Occurrences that did
 not use them are then another bug.
 
 A bug that is listed twice costs its reader a minute, but merging two bugs hides one. So add no rule that shortens the
@@ -149,20 +149,21 @@ class Reduction(msgspec.Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The forms that the failure's operations used in the `source`."""
 
     @property
-    def needed_forms(self) -> tuple[str, ...]:
-        return self.schedule.failure.forms if self.schedule else ()
+    def kept_forms(self) -> tuple[str, ...]:
+        """The forms that the failure needs or, if that is open, those that it still used."""
+        return (self.schedule.failure.forms or self.schedule.target.forms) if self.schedule else ()
 
     @property
     def keys(self) -> set[Key]:
         """The keys of the failures that its schedule produces."""
         if self.schedule is None:
             return set()
-        return {Key(symptom, self.schedule.trigger, self.needed_forms) for symptom in self.schedule.produced}
+        return {Key(symptom, self.schedule.trigger, self.kept_forms) for symptom in self.schedule.produced}
 
     def was_for(self, occurrence: Occurrence) -> bool:
         if self.trigger not in ("", occurrence.key.trigger):
             return False
-        if self.needed_forms and self.used_forms != occurrence.forms:
+        if self.kept_forms and self.used_forms != occurrence.forms:
             return False
         return self.source == occurrence.outcome.number and self.failure.symptom == occurrence.failure.symptom
 
@@ -243,16 +244,16 @@ def _established_key(occurrence: Occurrence, reductions: Sequence[Reduction]) ->
         return occurrence.key
     keys: set[Key] = set()
     for reduction in reductions:
-        if reduction.source == occurrence.outcome.number and not reduction.needed_forms:
+        if reduction.source == occurrence.outcome.number and not reduction.kept_forms:
             keys |= {key for key in reduction.keys if key.symptom == occurrence.key.symptom}
     return keys.pop() if len(keys) == 1 else occurrence.key
 
 
 def _key_with_forms(occurrence: Occurrence, reduction: Reduction) -> Key | None:
     """Returns the key of a reduction that needs forms, if the occurrence has used them and has its symptom."""
-    if not (reduction.schedule and reduction.needed_forms and {*reduction.needed_forms} <= {*occurrence.forms}):
+    if not (reduction.schedule and reduction.kept_forms and {*reduction.kept_forms} <= {*occurrence.forms}):
         return None
-    key = Key(occurrence.key.symptom, reduction.schedule.trigger, reduction.needed_forms)
+    key = Key(occurrence.key.symptom, reduction.schedule.trigger, reduction.kept_forms)
     if reduction.was_for(occurrence):
         return key._replace(symptom=reduction.schedule.group.primary.symptom)
     fits_class = key.trigger == triggers.NO_FAULT or occurrence.key.trigger in (key.trigger, triggers.UNKNOWN)
@@ -310,5 +311,5 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     was_tried |= any(each.schedule and each.schedule.target.recurs_as(sighting) for each in reductions)
     has_one_suspect = any(each.is_alone and each.after == occurrence.after for each in occurrence.listed.suspects)
     turn = reductions_under(occurrence.heading, reductions)
-    has_known_forms = any(each.needed_forms and {*each.needed_forms} <= {*occurrence.forms} for each in reductions)
+    has_known_forms = any(each.kept_forms and {*each.kept_forms} <= {*occurrence.forms} for each in reductions)
     return has_known_forms, turn, sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect

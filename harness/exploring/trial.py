@@ -17,6 +17,7 @@ from typing import TYPE_CHECKING, Any, Final, NamedTuple
 import msgspec
 
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
+from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.history import History, decode
 from raftstorm.checkers.verdict import Result, Verdict, merge
@@ -190,6 +191,7 @@ class Outcome(msgspec.Struct, frozen=True, kw_only=True):
     and how often it was interrupted there (key WINDOW:INTERRUPTION)."""
     promises: dict[str, bool] = {}
     """On real nodes, whether the run checked each promise."""
+    forms: FormCoverage | None = None
     reach: Reach | None = None
     """The figures of a run on real nodes."""
 

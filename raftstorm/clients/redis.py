@@ -162,7 +162,10 @@ class Redis(Client):
         elements: list[Any] = []
         for item in self._read(self.sets(key).read, key, mode) or ():
             action, element = item[1] if isinstance(item, list) else ("add", item)  # a stream is a log of changes
-            elements = [*elements, element] if action == "add" else [each for each in elements if each != element]
+            if action == "add":
+                elements.append(element)
+            else:
+                elements = [each for each in elements if each != element]
         return [_number(element) for element in elements if element != PAD]
 
     def set_add(self, key: str, element: int) -> None:

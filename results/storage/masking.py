@@ -154,7 +154,9 @@ def mask_settings(
         parts, position = [], 0
         for setting in re.finditer(prefix, text):
             name = setting["name"].lstrip("-")
-            is_secret = _is_secret_setting(name)
+            # In ["password=", "user=me"], the quote after the name ends a string.
+            is_empty = text[max(0, setting.start() - 1) : setting.end() + 2] in (f'"{name}=",', f'"{name}="]')
+            is_secret = _is_secret_setting(name) and not is_empty
             found = _VALUE.match(text, setting.end()) if is_secret and setting.start() >= position else None
             if found and (found["quote"] or not is_code) and not _NO_SECRET.match(found["value"]):
                 parts += [text[position : found.start("value")], f"[masked {name}]"]

@@ -186,7 +186,7 @@ def _remarks(verdict: StoredVerdict, *, verbose: bool) -> Iterator[Field]:
         return
     # What a run left untested matters less than its anomalies, but these warnings may explain or extend them.
     for warning in verdict.warnings:
-        if warning.kind in ("overload", "unrecovered-node", "node-logs"):
+        if warning.kind in ("overload", "unrecovered-node", "node-logs", "forms"):
             yield Field("Warning", plain(warning.text, 2000), _Priority.VERY_LOW)
 
 

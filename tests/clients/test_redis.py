@@ -100,8 +100,8 @@ def test_forms_touch_only_their_keys_and_never_give_the_key_a_short_expiry():
     ("settings", "is_replicated", "subjects"),
     [
         ({}, False, ["appendonly"]),
-        ({"appendonly": "yes"}, True, ["appendfsync", "asynchronous"]),
-        ({"appendonly": "yes", "appendfsync": "always"}, False, []),
+        ({"appendonly": "yes"}, True, ["appendfsync", "zeros", "asynchronous"]),
+        ({"appendonly": "yes", "appendfsync": "always", "aof-load-corrupt-tail-max-size": "4096"}, False, []),
     ],
 )
 def test_losses_by_design_follow_from_the_settings(settings, is_replicated, subjects):

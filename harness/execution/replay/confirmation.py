@@ -33,7 +33,7 @@ from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
-from raftstorm.results.storage.untrusted_values import mappings, plain, whole
+from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain, whole
 
 REPLAYS: Final = ".replays"
 MEASURED_RUNS: Final = 5
@@ -101,6 +101,8 @@ class Attempt(msgspec.Struct, frozen=True):
     """Whether each promise that was made was checked. Release 0.10 did not record that."""
     withdrawn: tuple[str, ...] = ()
     skipped_restart: bool = False
+    forms: tuple[str, ...] = ()
+    """The client's forms that it tested."""
 
     def shows(self, baseline: Baseline) -> bool:
         return any(map(baseline.sighting.recurs_as, self.sightings))
@@ -116,6 +118,8 @@ class Attempt(msgspec.Struct, frozen=True):
         """Says why the failure may have occurred in this run without being noticed."""
         if self.unknown or self.promises is None:
             return self.unknown and f"a run was inconclusive ({self.unknown})"
+        if missing := [name for name in baseline.sighting.failure.forms if name not in self.forms]:
+            return f"the form {plain(missing[0], 60)} did not run"
         if self.skipped_restart and baseline.needs_restart:
             return "the final restart was skipped"
         withdrawn = {entry.partition("@")[0] for entry in self.withdrawn if entry not in baseline.withdrawn}
@@ -218,13 +222,17 @@ def attempt_of(verdict: Mapping[str, Any]) -> Attempt:
         promises=were_checked(promises),
         withdrawn=tuple(entry for each in promises for entry in each.withdrawn),
         skipped_restart=any(each.get("name") == final_restart.READS_PHASE and not each.get("done") for each in steps),
+        forms=tuple(listing(mapping(run.get("forms")).get("tested"))),
     )
 
 
 def remember(attempts: Sequence[Attempt], baselines: Sequence[Baseline], results: Path) -> list[Attempt]:
     """Stores attempts beside the runs, and returns the earlier ones at the same failures."""
     earlier, fields = [], ("sighting", "fingerprint", "faults", "rate", "best_of")  # as in release 0.10
-    name = digest_of([{field: getattr(each, field) for field in fields} for each in baselines])
+    identities = msgspec.to_builtins([{field: getattr(each, field) for field in fields} for each in baselines])
+    for identity in identities:
+        del identity["sighting"]["failure"]["forms"]  # the fingerprint has them
+    name = digest_of(identities)
     with suppress(CannotRun, BadInput, OSError):  # the answer then rests on this command's runs
         (results / REPLAYS).mkdir(exist_ok=True)
         with Journal[Attempt](results / REPLAYS / f"{name}.jsonl", Attempt) as journal:

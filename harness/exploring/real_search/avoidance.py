@@ -144,3 +144,7 @@ def _covering_labels(suspects: Iterable[Labels]) -> list[str]:
 
 def workload_label(name: str) -> str:
     return f"the workload {name}"
+
+
+def form_label(name: str) -> str:
+    return f"the form {name}"

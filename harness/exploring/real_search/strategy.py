@@ -14,13 +14,14 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from math import inf
 
 from raftstorm.harness.exploring.bugs import Bug, Reduction, list_bugs, occurrences_in
-from raftstorm.harness.exploring.real_search.avoidance import what_to_avoid
+from raftstorm.harness.exploring.real_search.avoidance import form_label, what_to_avoid
 from raftstorm.harness.exploring.real_search.reduction import Due, Reducer
 from raftstorm.harness.exploring.real_search.run_plan import MIN_LENGTH_S, NextRun
 from raftstorm.harness.exploring.real_search.space import SearchSpace, read_space
 from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial
 from raftstorm.harness.exploring.trial import Outcome
+from raftstorm.results.analysis.expected_patterns import named_forms
 from raftstorm.results.analysis.triggers import NO_FAULT
 
 
@@ -139,7 +140,11 @@ def avoided_by(outcomes: Sequence[Outcome], reductions: Sequence[Reduction], spa
 
 
 def _labels_to_avoid(bug: Bug, space: SearchSpace) -> list[str]:
-    """Returns what to avoid because of one bug. That is nothing unless the bug hides other failures."""
+    """Returns what to avoid because of one bug. That is a form that it needs, or nothing unless it hides others."""
+    forms = list(bug.failure.forms if bug.schedule else ())
+    forms += [name for each in bug.occurrences for name in named_forms(each.failure.pattern, each.forms)]
+    if forms:
+        return [form_label(min(forms))]
     schedules = [reduction.schedule for reduction in bug.reductions if reduction.schedule]
     hiding_schedules = [schedule for schedule in schedules if schedule.labels]  # the others are stored without labels
     hiding_occurrences = [occurrence for occurrence in bug.occurrences if occurrence.finding.hides_others]

@@ -17,6 +17,7 @@ from typing import Any, ClassVar, Final, NamedTuple, Self
 
 import msgspec
 
+from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.promises import were_checked
 from raftstorm.checkers.verdict import Result, Verdict
@@ -325,6 +326,7 @@ def _classify(trial: RealTrial, verdict: Mapping[str, Any], folder: RunFolder) -
         shortfalls=missing_counts if search_verdict is Verdict.UNKNOWN else {},
         faults={row["kind"]: row["effective"] for row in verdict["faults"] if row["effective"]},
         promises=were_checked(decode_verdict(verdict).promises),
+        forms=msgspec.convert(folder.run().get("forms"), FormCoverage | None),
         reach=reach,
     )
 

@@ -235,7 +235,9 @@ def _possible_forms(folder: RunFolder, target: Sighting) -> tuple[str, ...]:
     others = [each.forms for each in sightings_in(folder.verdict() or {}) if target.recurs_as(each)]
     left_out = {name for forms in others if target.forms and not {*forms} & {*target.forms} for name in forms}
     return tuple(
-        name for name in dict.fromkeys([*target.forms, *coverage.tested]) if name not in (*coverage.plain, *left_out)
+        name
+        for name in dict.fromkeys([*target.forms, *coverage.tested, *coverage.failing])
+        if name not in (*coverage.plain, *left_out)
     )
 
 

@@ -64,6 +64,8 @@ MAX_RESTORED_PARTS: Final = 4
 
 GUESSES_PER_FORMS: Final = 3
 """After this many guesses with the forms of the failure's own operations, one is tried with all forms of the run."""
+MAX_LUCK: Final = 1 / 8
+"""A form counts as needed if the passes without it are less likely than this to be chance."""
 
 WATCHED_S: Final = 15.0
 """A longer trial is checked while it runs, and ends once it has failed. In a shorter one, that saves nothing."""
@@ -145,7 +147,8 @@ class RealShrinker:
         """The subset of `_trials_of` that was run in order to measure a candidate's failure rate."""
         self._accepted: list[FaultSelection] = []
         """Candidates that have failed. Shrinking goes on from the last, which is `_smallest`."""
-        self._needed_forms: tuple[str, ...] = ()
+        self._passes_without: dict[str, int] = {}
+        """For each remaining form, how many trials have passed with just the others."""
 
     def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
@@ -186,7 +189,7 @@ class RealShrinker:
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
         rejected = [each for each in self._measurement_trials if each != candidate and not self._is_reliable(each)]
-        forms = self._needed_forms if rate.failed >= rate.runs / 2 else ()
+        forms = self._needed_forms(rate)
         return Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
 
     # Accepting a candidate. Trials are skipped unless they leave time for a number of `reserved_measurements`.
@@ -249,22 +252,34 @@ class RealShrinker:
             yield replace(whole_run(self.recording), forms=self.recording.forms)
 
     def _remove_forms(self) -> None:
-        """Removes forms by delta debugging. One counts as needed only if just the other remaining ones have passed."""
+        """Removes forms by delta debugging. Every step tries the plain ones again, which may have passed by chance."""
         start = self._smallest
+        plain = replace(start, forms=())
         attempts = min(MAX_ATTEMPTS, len(self.trials) + 1)  # a failure that took many trials may be a rare one
 
-        def accept_fewer(_: object, subsets: Iterable[Sequence[str]]) -> int | None:
-            candidates = [replace(start, forms=tuple(subset)) for subset in subsets]
+        def accept_any(candidates: Sequence[FaultSelection], attempts: int) -> FaultSelection | None:
             due = [each for turn in range(attempts) for each in candidates if len(self._trials_of[each]) <= turn]
-            accepted = self._accept_first_failure(due)
-            return candidates.index(accepted) if accepted else None
+            return self._accept_first_failure(due)
 
-        kept = minimize(start.used_forms(self.recording), accept_fewer)
-        without = {name: replace(start, forms=tuple(each for each in kept if each != name)) for name in kept}
-        for name, candidate in without.items():
-            trials = self._trials_of[candidate]
-            if _conclusive(trials) and not any(trial.reproductions for trial in trials):
-                self._needed_forms += (name,)
+        def accept_fewer(_: object, subsets: Iterable[Sequence[str]]) -> int | None:
+            if self._smallest == plain or self._accept_first_failure([plain]):
+                return None
+            candidates = [replace(start, forms=tuple(subset)) for subset in subsets]
+            return candidates.index(accepted) if (accepted := accept_any(candidates, attempts)) else None
+
+        forms = start.used_forms(self.recording)
+        if not forms or accept_any([plain], max(attempts, self.measured_runs - 1)):
+            return
+        minimize(forms, accept_fewer, empty=False)
+        for name in (kept := self._smallest.used_forms(self.recording)):
+            trials = self._trials_of[replace(start, forms=tuple(each for each in kept if each != name))]
+            if not any(trial.reproductions for trial in trials):
+                self._passes_without[name] = len(_conclusive(trials))
+
+    def _needed_forms(self, rate: Rate) -> tuple[str, ...]:
+        # The rule of succession, over the measured runs and the one that found the candidate.
+        pass_probability = 1 - (rate.failed + 2) / (rate.runs + 3)
+        return tuple(name for name, passes in self._passes_without.items() if pass_probability**passes < MAX_LUCK)
 
     def _try_without_faults(self) -> None:
         """The same harm without any fault is another failure, but one that the user should hear about."""

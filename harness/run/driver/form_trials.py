@@ -110,6 +110,11 @@ class FormTrials:
                     reasons = self.coverage.unsupported if error_code(error) == UNSUPPORTED else self.coverage.failing
                     reasons[name] = error
                     self._names[family].remove(name)
+                    if name in self.coverage.failing and await self._try(workload, client, {}, {}, deadline_ns):
+                        reasons[name] += ". After that, plain requests failed too, and no further form was tried"
+                        for names in self._names.values():
+                            names[1:] = [each for each in names[1:] if each in self.accepted]
+                        return
                 else:
                     self.working[workload].append(pins)
 

@@ -52,9 +52,7 @@ async def compare_replicas(
     began_ns, compared = world.now(), set[str]()
     while True:
         waited_s = (world.now() - began_ns) / NS
-        values = {key: ReplicaValues() for key in due}
-        found = await gather(world, {node.name: _read(plan, world, node, due, values) for node in nodes}, name="read")
-        errors = {node: error for node, error in found.items() if error and is_promised(withdrawn, NODE_RECOVERY, node)}
+        values, errors = await _read_round(plan, world, nodes, due)
         compared.update(key for key in due if len(values[key].by_node) > 1)
         differing = [key for key in due if len(values[key].groups()) > 1]
         if waited_s >= limit_s or not (differing or errors):
@@ -64,6 +62,17 @@ async def compare_replicas(
         if not errors:
             due = {key: due[key] for key in differing}
         await world.sleep(ROUND_PAUSE_S)
+
+
+async def _read_round(
+    plan: Plan, world: World, nodes: Sequence[Node], due: Mapping[str, tuple[int, Invocation]]
+) -> tuple[dict[str, ReplicaValues], dict[str, str]]:
+    """Returns the results by key, and an error of each node that should have answered."""
+    values, withdrawn = {key: ReplicaValues() for key in due}, withdrawals(plan)
+    found = await gather(world, {node.name: _read(plan, world, node, due, values) for node in nodes}, name="read")
+    return values, {
+        node: error for node, error in found.items() if error and is_promised(withdrawn, NODE_RECOVERY, node)
+    }
 
 
 async def _read(

@@ -20,6 +20,7 @@ import msgspec
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins import unknown
 from raftstorm.harness.plugins.declarations import declared_parameters
+from raftstorm.harness.plugins.forms import Unsupported
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Refused, Response, Status
 from raftstorm.harness.systems.custom.client import Client
@@ -31,7 +32,7 @@ from raftstorm.harness.systems.custom.session import ON_HARNESS_LOOP
 F = TypeVar("F", bound=Callable[..., Any])
 
 STATUS: Final = "status"
-_ERRORS: Final = {"failed": Definite, "refused": Refused, "not-leader": NotLeader}
+_ERRORS: Final = {"failed": Definite, "refused": Refused, "not-leader": NotLeader, "unsupported": Unsupported}
 _client_numbers: Final = count(1)
 
 
@@ -117,10 +118,21 @@ class ProgramClient(Client):
             raise TypeError(f"a request cannot have an argument named {min(reserved)!r}")
         if self._process.exited.is_set():  # Definite would keep this client, which the next process does not know
             raise Indefinite(EXITED)
-        response, line = await self._process.send({"op": op, "client": self._number, **arguments})
+        forms = self._choose_forms(arguments.get("key")) if op not in ("connect", STATUS) else {}
+        request = {"op": op, "client": self._number, **({"forms": forms} if forms else {}), **arguments}
+        response, line = await self._process.send(request)
+        for text in response.requests:
+            self.record_request(text)
         if response.error is not None:
             raise _ERRORS.get(response.outcome or "", Indefinite)(quote(response.error.encode()))
         return response, line
+
+    def _choose_forms(self, key: str | None) -> dict[str, Any]:
+        """The program cannot ask for a form, so each request has one of every family."""
+        per_key = {name: getattr(type(self), name).per_key for name in self._current_call.chooser.names}
+        return {
+            name: getattr(self, name)(key if per_key[name] else None) for name in per_key if key or not per_key[name]
+        }
 
     def _malformed(self, op: str, line: bytes, advice: str) -> Indefinite:
         self._program.problems.add(f"returned a wrong kind of value for {op}", f"{quote(line)} ({advice})")

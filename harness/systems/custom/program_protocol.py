@@ -38,7 +38,8 @@ class ProgramResponse(msgspec.Struct, forbid_unknown_fields=True):
     value: Any = msgspec.UNSET
     log_index: int | None = None
     error: str | None = None
-    outcome: Literal["indeterminate", "failed", "refused", "not-leader"] | None = None
+    outcome: Literal["indeterminate", "failed", "refused", "not-leader", "unsupported"] | None = None
+    requests: tuple[str, ...] = ()
 
     def __post_init__(self) -> None:
         if self.outcome is not None and self.error is None:

@@ -1,12 +1,17 @@
 """Shrinking finds the forms that a failure needs, and a search keeps failures with other forms apart."""
 
 import dataclasses
+from types import SimpleNamespace
 
 import pytest
 from msgspec.structs import replace
 
+from raftstorm.harness.execution.replay.confirmation import Attempt
 from raftstorm.harness.exploring.bugs import list_bugs, waiting_for_reduction
+from raftstorm.harness.exploring.real_search.strategy import avoided_by
+from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
+from raftstorm.results.analysis.same_failure import Sighting
 from tests.harness.exploring.real_shrink.test_search import RUN, Cluster
 from tests.harness.exploring.test_bugs import AFTER, finding, outcome, reduced
 
@@ -22,6 +27,12 @@ def test_shrinking_keeps_exactly_the_needed_forms(used, needed):
 def test_a_form_is_not_called_needed_without_a_run_that_lacks_it():
     recording = dataclasses.replace(RUN, forms=("a",), suspect_forms=("a",))
     assert Cluster(lambda schedule: 1, recording, budget_s=80).shrinker.shrink().needed_forms == ()
+
+
+def test_a_failure_that_depends_only_on_chance_seldom_blames_a_form():
+    recording = dataclasses.replace(RUN, forms=tuple("abcdefgh"), suspect_forms=tuple("abcdefgh"))
+    results = [Cluster(lambda schedule: 0.5, recording, seed=seed).shrinker.shrink() for seed in range(20)]
+    assert sum(bool(shrunk.needed_forms) for shrunk in results) <= 1
 
 
 def needing(used, needed, after="kill"):
@@ -66,3 +77,13 @@ def test_failures_that_need_different_forms_are_different_bugs(reductions, bugs,
 )
 def test_a_pattern_can_name_forms(pattern, matches):
     assert bool(matching_pattern(finding("gone").failure, "r7", [pattern], AFTER["kill"], ["scan", "merge"])) == matches
+
+
+def test_a_search_avoids_the_form_of_a_known_bug_and_not_its_workload():
+    space = SimpleNamespace(plan=SimpleNamespace(experiment=Experiment()))
+    assert avoided_by([], [needing("ab", "b")], space) == ["the form b"]
+
+
+def test_a_run_without_the_needed_form_does_not_confirm_a_fix():
+    baseline = SimpleNamespace(sighting=Sighting(needing("a", "a").schedule.failure))
+    assert Attempt(None, [], {}, promises={}, forms=("b",)).omission(baseline) == "the form a did not run"

@@ -2,12 +2,13 @@
 
 import json
 import re
+import sys
 from collections import defaultdict
 
 import pytest
 
 import raftstorm
-from raftstorm.client import Client, Forms, Refused, Unsupported, parameter
+from raftstorm.client import Client, Forms, ProgramClient, Refused, Unsupported, parameter
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
 from raftstorm.results.analysis.failure_signature import failure_groups
@@ -169,3 +170,26 @@ def test_replicas_are_compared_beside_linearizable_reads(run, stale_reads, exemp
     assert (promises["register"]["outcome"], promises["convergence"]["outcome"]) == ("held", outcome)
     assert promises["convergence"]["limit_s"] == 0.2
     assert all("n3 returned null" in anomaly["text"] for anomaly in verdict["anomalies"])
+
+
+PROGRAM = """
+import json, sys
+data = {}
+for request in map(json.loads, sys.stdin):
+    key, form = request.get("key"), request.get("forms", {}).get("how")
+    if request["op"] == "write":
+        data[key, form] = request["value"]
+    result = {"error": "no", "outcome": "unsupported"} if form == "c" else {"value": data.get((key, form))}
+    print(json.dumps({"id": request["id"], "requests": [f"use {form}"], **result}), flush=True)
+"""
+
+
+@pytest.mark.processes
+def test_a_client_program_gets_forms_and_reports_its_requests(run):
+    class Program(ProgramClient):
+        command, operations = (sys.executable, "-E", "-c", PROGRAM), ("read", "write")
+        how = Forms(["a", "b", "c"], per_key=True)
+
+    folder = run(Program)
+    assert (folder.verdict()["verdict"], folder.run()["forms"]["tested"]) == ("valid", ["a", "b"])
+    assert '"text":"use b"' in folder.history_path.read_text()
