@@ -100,6 +100,7 @@ def test_whatever_github_would_link_or_format_is_in_a_code_span(seed):
         ("rootpw abc\nsync rid=1 credentials=abc", "rootpw *\nsync rid=1 credentials=*"),
         ('{"url":"db://me:abc@host","token":"abc"}', '{"url":"db://me:*@host","token":"*"}'),
         ('param = ["password=abc", "use_auth=true"]', 'param = ["password=*", "use_auth=true"]'),
+        ('param = ["password=", "token=abc"]', 'param = ["password=", "token=*"]'),
         ("password: ${PASSWORD}\ntimeout 5", "password: ${PASSWORD}\ntimeout 5"),
     ],
 )
