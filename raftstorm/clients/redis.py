@@ -301,9 +301,25 @@ class Redis(Client):
             self._administer("CLUSTER", "FAILOVER", address=self.resolve(*replicas[0].rsplit(":", 1)))
         elif self._sentinel is not None:
             return self._switch_through_sentinel()
+        elif self._administer("PUBSUB", "CHANNELS", "__sentinel__:*"):
+            raise Unsupported("Sentinel chooses the leader: add its port to client_ports")
         else:
             self._administer("FAILOVER", "TIMEOUT", 2000)
         return self._soon(lambda: _is_replica(self.info("replication")))
+
+    @switchover.undo
+    def switch_back(self) -> None:
+        """Without Sentinel or Cluster, a restart restores a server's first role, which may leave no leader, or two."""
+        if self._is_cluster or self._sentinel is not None or not _is_replica(info := self.info("replication")):
+            return
+        leader = self.resolve(info["master_host"], info["master_port"])
+        if _is_replica(self.info("replication", address=leader)):
+            self._administer("REPLICAOF", "NO", "ONE")
+        else:
+            self._soon(lambda: "state=online" in self.info("replication", address=leader).get("slave0", ""))
+            self._administer("FAILOVER", "TIMEOUT", 2000, address=leader)
+        if not self._soon(lambda: not _is_replica(self.info("replication"))):
+            raise Indefinite("still a replica")
 
     def _switch_through_sentinel(self) -> bool:
         before = self._monitored_master()

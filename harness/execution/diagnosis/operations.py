@@ -18,7 +18,7 @@ from raftstorm.harness.plugins import session
 from raftstorm.harness.plugins.client import NULL, Invocation
 from raftstorm.harness.plugins.forms import Unsupported
 from raftstorm.harness.plugins.node import Node
-from raftstorm.harness.plugins.system import Definite, Indefinite, Refused, Registers, System, traits
+from raftstorm.harness.plugins.system import Definite, Indefinite, NotLeader, Refused, Registers, System, traits
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.harness.run.config.plan import Plan
 from raftstorm.harness.run.driver.form_trials import FormTrials
@@ -212,6 +212,9 @@ async def _run_script(world: World, system: System, client: Any, script: list[St
                     await world.sleep(REREAD_INTERVAL_S)
                     last_result = await _call(client, step, arguments, keywords)
             except Exception as error:
+                if is_weak and isinstance(error, NotLeader):  # the key is in another shard
+                    yield Check(call_text, None, f"this node does not serve it: {error}")
+                    continue
                 yield Check(
                     call_text, None if isinstance(error, Unsupported) else False, describe_failure(error), MUST_SUCCEED
                 )

@@ -25,7 +25,7 @@ import msgspec
 
 from raftstorm.checkers.cluster.roles import Has
 from raftstorm.harness.exploring.real_search import run_options
-from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY
+from raftstorm.harness.exploring.real_search.avoidance import UNRESTRICTED_EVERY, form_label
 from raftstorm.harness.exploring.real_search.compositions import compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
 from raftstorm.harness.exploring.real_search.episodes import FAILOVER
@@ -115,7 +115,7 @@ class NextRun:
         script = self._compile(episodes, context, limit_s)
 
         choices |= self._workloads_and_shapes(episodes, context)
-        choices |= self._forms(choices, stream(seed, "forms"), self.number)
+        choices |= self._forms(choices, context, stream(seed, "forms"), self.number)
         choices["nemesis"] = list(script.kinds or self.space.kinds)
         return RealTrial(
             msgspec.structs.replace(self.space.plan.experiment, seed=seed),
@@ -134,13 +134,14 @@ class NextRun:
             leaderless_cells=leaderless_cells,
         )
 
-    def _forms(self, choices: Mapping[str, Any], rng: Random, turn: int) -> dict[str, Any]:
+    def _forms(self, choices: Mapping[str, Any], context: RunContext, rng: Random, turn: int) -> dict[str, Any]:
         """Chooses a subset of the forms that the user allows, and a life for keys that lets the run use them all."""
         system, entries = self.space.plan.system, self.space.plan.experiment.forms
         names = [name for family in select_forms(system, entries).values() for name in family[1:]]
+        allowed = [name for name in names if form_label(name) not in context.avoided]
         options: dict[str, Any] = {}
-        if (size := ceil(len(names) * FORM_SHARES[turn % len(FORM_SHARES)])) < len(names):
-            options["forms"] = narrowed(entries, sorted(rng.sample(names, size)))
+        if (size := ceil(len(allowed) * FORM_SHARES[turn % len(FORM_SHARES)])) < len(names):
+            options["forms"] = narrowed(entries, sorted(rng.sample(allowed, size)))
         if "ops-per-key" in choices:
             options["ops-per-key"] = ops_per_key(system, choices["ops-per-key"])
         return options

@@ -37,13 +37,13 @@ from raftstorm.checkers.promises import DURABILITY, NO_CRASHES, RAFT_INVARIANTS,
 from raftstorm.checkers.replica_agreement import ReplicaAgreement
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
-from raftstorm.checkers.servers.server_exits import check_exits, exit_advice
+from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
 from raftstorm.checkers.verdict import Anomaly, Gap, Result, Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.plugins.workload import Workload, WorkloadOptions
-from raftstorm.harness.run.checking.accident import infer_accident
+from raftstorm.harness.run.checking.accident import Accident, infer_accident
 from raftstorm.harness.run.checking.missing_files import HISTORY, RunMetadata, check_completeness, parse_metadata
 from raftstorm.harness.run.checking.progress import ProgressCheck
 from raftstorm.harness.run.checking.recorded_system import NOT_IMPORTED, with_recorded_system
@@ -147,13 +147,8 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
 
     simulation = msgspec.to_builtins(metadata.simulation)
     results = []
-    if (exits := metadata.exits) is not None:
-        if missing_files is not None:  # past the end of a truncated history, a kill looks like a crash
-            end_ns = trusted.history.events[-1].time if trusted.history.events else 0
-            exits = [each for each in exits if each.time <= end_ns]
-        elif accident:
-            exits = [each for each in exits if each.time < accident.intact_until]
-        results.append(check_exits(exits, trusted.history.nemesis, trusted.logs))
+    if metadata.exits is not None:
+        results.append(_check_exits(metadata.exits, trusted, accident, is_truncated=missing_files is not None))
     results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
     _mark_lost_in_restart(results, stored.experiment, without_premature_reads, time_limit_s, jobs)
     if metadata.states is not None:
@@ -175,6 +170,17 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     # An accident comes first, because it explains the other unknown results, and a search prints only one reason.
     results = [*ended_early, *results] if accident else [*results, *ended_early]
     return (results if missing_files is None else [*results, missing_files]), progress
+
+
+def _check_exits(
+    exits: Sequence[ServerExit], trusted: Recording, accident: Accident | None, *, is_truncated: bool
+) -> Result:
+    if is_truncated:  # past the end of a truncated history, a kill looks like a crash
+        end_ns = trusted.history.events[-1].time if trusted.history.events else 0
+        exits = [each for each in exits if each.time <= end_ns]
+    elif accident:
+        exits = [each for each in exits if each.time < accident.intact_until]
+    return check_exits(exits, trusted.history.nemesis, trusted.logs)
 
 
 def _mark_lost_in_restart(
