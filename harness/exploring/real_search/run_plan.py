@@ -115,7 +115,7 @@ class NextRun:
         script = self._compile(episodes, context, limit_s)
 
         choices |= self._workloads_and_shapes(episodes, context)
-        choices |= self._forms(choices, context, stream(seed, "forms"), self.number)
+        choices |= self._forms(choices, context.avoided, stream(seed, "forms"), self.number)
         choices["nemesis"] = list(script.kinds or self.space.kinds)
         return RealTrial(
             msgspec.structs.replace(self.space.plan.experiment, seed=seed),
@@ -134,11 +134,11 @@ class NextRun:
             leaderless_cells=leaderless_cells,
         )
 
-    def _forms(self, choices: Mapping[str, Any], context: RunContext, rng: Random, turn: int) -> dict[str, Any]:
+    def _forms(self, choices: Mapping[str, Any], avoided: frozenset[str], rng: Random, turn: int) -> dict[str, Any]:
         """Chooses a subset of the forms that the user allows, and a life for keys that lets the run use them all."""
         system, entries = self.space.plan.system, self.space.plan.experiment.forms
         names = [name for family in select_forms(system, entries).values() for name in family[1:]]
-        allowed = [name for name in names if form_label(name) not in context.avoided]
+        allowed = [name for name in names if form_label(name) not in avoided]
         options: dict[str, Any] = {}
         if (size := ceil(len(allowed) * FORM_SHARES[turn % len(FORM_SHARES)])) < len(names):
             options["forms"] = narrowed(entries, sorted(rng.sample(allowed, size)))
@@ -164,7 +164,9 @@ class NextRun:
         # Lists show the most, so the first workload gets two runs of three.
         own |= {"workload": [rng.choice(workloads) if turn % 3 == 2 else workloads[0]], "nemesis": [NONE]}
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=seed)
-        return RealTrial(experiment, self.space.options, self.number, own | self._forms({}, rng, turn), Script())
+        return RealTrial(
+            experiment, self.space.options, self.number, own | self._forms({}, self.avoided, rng, turn), Script()
+        )
 
     def is_surveying(self) -> bool:
         """Returns True until the survey is complete, or the runs fail before they can play an episode."""
