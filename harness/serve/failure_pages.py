@@ -71,7 +71,9 @@ class Occurrences(NamedTuple):
     @property
     def address(self) -> str:
         """The query string from which `failure_page` rebuilds the failure."""
-        return urlencode({name: part for name, part in msgspec.structs.asdict(self.failure).items() if name != "id"})
+        return urlencode(
+            {name: part for name, part in msgspec.structs.asdict(self.failure).items() if name != "id"}, doseq=True
+        )
 
     @property
     def _sources(self) -> list[FailureStats | FailureHistory]:
@@ -200,6 +202,7 @@ def failure_page(request: Request) -> Response:
     store: RunStore = request.app.state.store
     fields: dict[str, Any] = {name: request.query_params.get(name, "") for name in Failure.__struct_fields__}
     fields["cannot_restart"] = fields["cannot_restart"] == "True"
+    fields["forms"] = tuple(request.query_params.getlist("forms"))
     failure = Failure(**fields)
 
     catching_up = not store.refresh()
