@@ -116,7 +116,7 @@ def test_two_runs_are_aligned_at_a_fault(page: Page, tmp_path: Path) -> None:
         page.click("#from-begin")
         expect(caption).to_have_text("Aligned at the start.")
         page.locator("[data-began]").nth(2).click()
-        expect(caption).to_have_text("Aligned at kill leader. Run 2 is drawn 3.5 s later.")
+        expect(caption).to_have_text("Aligned at kill. Run 2 is drawn 3.5 s later.")
         page.click("thead a >> nth=1")
         page.wait_for_url("**/nights/monday/failures/shorter/")
 
