@@ -94,6 +94,11 @@ class Request(msgspec.Struct, omit_defaults=True, gc=False):
     text: str
     response: str | None = None
     response_time: int | None = None
+    failed: bool = False
+    part: int = 0
+    """The number of its transaction's step, from 1. What precedes and what follows the steps is a part too."""
+    forms: tuple[str, ...] = ()
+    """The forms, other than plain ones, that were chosen since the previous request."""
 
 
 class EventWithRequests(Event, kw_only=True, omit_defaults=True, frozen=True, gc=False):

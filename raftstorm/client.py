@@ -10,6 +10,7 @@ from raftstorm.harness.systems.custom.client import Client, CommandFailed
 from raftstorm.harness.systems.custom.program_client import ProgramClient
 from raftstorm.harness.systems.custom.service import ServiceSystem
 from raftstorm.harness.systems.custom.system import ClientSystem
+from raftstorm.results.analysis.transcript import Standalone
 from raftstorm.workloads.custom import check, operation
 
 __all__ = [
@@ -26,6 +27,7 @@ __all__ = [
     "Refused",
     "Response",
     "ServiceSystem",
+    "Standalone",
     "Status",
     "Unsupported",
     "check",

@@ -8,10 +8,12 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from itertools import islice
 from operator import attrgetter
 from typing import Any
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.responses import is_served
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.history import History, Operation
 from raftstorm.checkers.operations.operation import Table
@@ -53,6 +55,15 @@ class Statistics:
             operations=len(operations),
             details={"by_f": counts, "errors": errors(operations), "minimum": dict(self.minimum)},
         )
+
+
+def for_script(result: Result, history: History, scripted: int) -> Result:
+    """A script of requests needs no minimum of successes, but the server must have answered all its operations."""
+    if {"by_f", "minimum"} <= result.details.keys():
+        missing = scripted - sum(map(is_served, islice(history.operations, scripted)))
+        result.verdict, result.details["minimum"] = Verdict.UNKNOWN if missing else Verdict.VALID, {}
+        result.reason = f"{missing} of the script's operations neither succeeded nor were refused" if missing else None
+    return result
 
 
 def require_success(result: Result, history: History) -> Result:

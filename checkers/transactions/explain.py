@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass
-from typing import Any, TypeAlias
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, replace
+from itertools import groupby
+from typing import Any, Final, TypeAlias
 
+from raftstorm.checkers.events import EventType
+from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import Operation
 from raftstorm.checkers.transactions import transaction_text as fmt
 from raftstorm.checkers.transactions.cycles import Cycle, classify
 from raftstorm.checkers.transactions.findings import nodes
-from raftstorm.checkers.transactions.graph import NAMES, PROCESS_ORDER, REALTIME_ORDER
+from raftstorm.checkers.transactions.graph import ANY_RW, NAMES, PROCESS_ORDER, REALTIME_ORDER, WW
 from raftstorm.checkers.transactions.transaction_table import Table
 from raftstorm.checkers.transactions.transaction_text import A, B
 from raftstorm.checkers.verdict import Anomaly
@@ -27,6 +30,9 @@ class Reason:
     shown_by: Sequence[int] = ()
 
 
+NOTABLE_AGE_NS: Final = 100_000_000
+Link: TypeAlias = tuple[int, int, int]
+"""An edge: the earlier transaction, the later one, and their relation."""
 EdgeExplainer: TypeAlias = Callable[[int, int, int], Reason]
 """A function that explains the edge (before, after, relation)."""
 
@@ -43,10 +49,11 @@ def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
     edges = [_edge(names, *link, reason) for link, reason in zip(links, reasons, strict=True)]
     keys = {reason.key for reason in reasons if reason.key is not None}
     cycle_length = len(set(cycle.txns))
-    brief = "; ".join(edge["text"] for edge in edges) + ": T1 would come before itself"
+    brief, mentioned = _summary(links, reasons, names, table)
+    legend = "; ".join(f"{names[txn]} ({fmt.transaction(table.operations[txn])})" for txn in names if txn in mentioned)
     return Anomaly(
         kind=classify(cycle),
-        text=f"{brief}. {fmt.legend(operations)}",
+        text=f"{brief}. {legend}",
         operations=sorted(operation.invoked for operation in operations),
         key=keys.pop() if len(keys) == 1 else None,
         details={
@@ -56,6 +63,50 @@ def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
             "shown_by": nodes(operations)[cycle_length:],
         },
     )
+
+
+def _summary(
+    links: Sequence[Link], reasons: Sequence[Reason], names: Mapping[int, str], table: Table
+) -> tuple[str, set[int]]:
+    """Tells a cycle from the read that has missed the oldest write. Also returns the transactions that it mentions."""
+
+    def age_ns(link: Link) -> int:
+        reader, writer = (table.operations[txn] for txn in link[:2])
+        return max(0, reader.invoke.time - writer.done_ns) if writer.outcome is EventType.OK else 0
+
+    missed = [at for at, link in enumerate(links) if link[2] & ANY_RW]
+    start = max(missed, key=lambda at: age_ns(links[at]), default=0)
+    parts, mentioned = [], set[int]()
+    order = [*range(start, len(links)), *range(start)]
+    for _, group in groupby(order, key=lambda at: at if at in missed else reasons[at].key or at):
+        first, *rest = group
+        before, after, reason = links[first][0], links[[first, *rest][-1]][1], reasons[first]
+        if rest:
+            reason = Reason(None, f"{A} precedes {B} on {reason.key}, through {plural(len(rest), 'other transaction')}")
+        elif first in missed and age_ns(links[first]) >= NOTABLE_AGE_NS:
+            age = f"{B} had committed {age_ns(links[first]) / 1e9:.1f} s before {A} began"
+            reason = replace(reason, text=f"{reason.text}, although {age}")
+        mentioned.update(txns := (before, after, *reason.shown_by))
+        parts.append(fmt.substitute_names(reason.text, [names[txn] for txn in txns]))
+    name = _common_name(links, reasons, is_old=bool(missed) and age_ns(links[start]) > 0)
+    return f"{'; '.join(parts)}: {names[links[start][0]]} would come before itself{name and f' ({name})'}", mentioned
+
+
+def _common_name(links: Sequence[Link], reasons: Sequence[Reason], *, is_old: bool) -> str:
+    """The names are those of Berenson et al., "A Critique of ANSI SQL Isolation Levels", and later common usage."""
+    types, has_one_key = [NAMES[relation] for *_, relation in links], len({each.key for each in reasons}) == 1
+    if is_old:
+        return "a stale read"
+    if types.count("rw") == 1:
+        into_reader = types[types.index("rw") - 1]
+        if into_reader == "wr":
+            return "a non-repeatable read" if has_one_key else "read skew"
+        return "a lost update" if has_one_key else ""
+    if {*types} == {"rw"}:
+        return "a lost update" if has_one_key else "write skew"
+    if types in (["rw", "wr"] * 2, ["wr", "rw"] * 2):
+        return "" if has_one_key else "a long fork"
+    return "a dirty write" if all(relation == WW for *_, relation in links) else ""
 
 
 def _rotate(cycle: Cycle) -> Cycle:

@@ -43,6 +43,7 @@ from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
 from raftstorm.results.analysis.same_failure import Sighting
 from raftstorm.results.analysis.sent_requests import describe_forms
+from raftstorm.results.analysis.transcript import PROGRAM
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
 from raftstorm.results.storage.replay_command import replay_command
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, create, find
@@ -246,6 +247,7 @@ def shrink_real(
                 shrinker.caveat,
                 best_of=shrunk.best_of,
                 forms=shrunk.needed_forms,
+                standalone=shrunk.standalone,
             )
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
@@ -295,7 +297,7 @@ def _real_summary(
     else:
         for fault in script.faults:
             details = ", ".join(f"{name} = {toml(value)}" for name, value in (fault.exact or {}).items())
-            yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {plain(details, 300)}"
+            yield f"     {fault.at_s:g} s to {fault.until_s:g} s: {fault.kind}, {plain(fault.variant or details, 300)}"
         if script.has_conditions:
             yield "     these times are postponed while the schedule waits for writes"
     experiment = parse_options(folder.run())
@@ -310,11 +312,15 @@ def _real_summary(
         yield f"     needs {describe_forms(shrunk.needed_forms)}: it did not fail without"
     if shrunk.needs_strict_power:
         yield f"     {STRICT_ONLY}"
+    if shrinker.why_no_script:
+        yield f"  no script of requests: {shrinker.why_no_script}"
     if shrinker.caveat:
         yield f"  may not be minimal: {shrinker.caveat}"
     failure = shrunk.example.reproductions[0]
     yield f"{failure.sighting.title}: {failure.listed.text}"
     yield f"  {portable_path(folder.path / BUG_REPORT)}"
+    if shrunk.standalone and shrunk.standalone.program:
+        yield f"  {portable_path(folder.path / PROGRAM)}"
     yield f"  {portable_path(folder.report_path)}"
     yield f"This {shrunk.rate}:"
     yield f"  {folder.run()['command']}"

@@ -7,13 +7,20 @@ sending, is `info`; a read without a response is `fail`. Clients never retry a w
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import Any, Final, Protocol
+from typing import Any, Final, NamedTuple, Protocol
 
 import msgspec
 
 from raftstorm.checkers.events import EventType
 from raftstorm.checkers.operations.operation import is_read_only as is_read_only
 from raftstorm.harness.world import World
+
+
+class Part(NamedTuple):
+    """Says when a scripted operation sends the requests of one `Request.part`, and in which forms."""
+
+    turns: tuple[int, ...] = ()
+    forms: tuple[str, ...] = ()
 
 
 class Invocation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
@@ -31,6 +38,8 @@ class Invocation(msgspec.Struct, frozen=True, kw_only=True, gc=False):
     """Marks a read that tests convergence."""
     timeout_s: float | None = None
     """Marks a read that goes to the process's own node, gives up after this time, and hardly backs off."""
+    parts: tuple[Part, ...] = ()
+    wait_for_turn: Callable[[int], None] | None = None
 
 
 class Completion(msgspec.Struct, frozen=True, kw_only=True, gc=False):

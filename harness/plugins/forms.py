@@ -21,6 +21,7 @@ from typing import Any, Final, Self, overload
 from raftstorm.checkers.events import Request
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.plugins.client import Invocation, Part
 from raftstorm.harness.plugins.declarations import members
 from raftstorm.harness.plugins.generator import Rng
 from raftstorm.harness.plugins.system import Indefinite
@@ -155,6 +156,8 @@ class FormChooser:
     """For each process that is trying a particular form."""
     tested: set[str] = field(default_factory=set)
     """The forms that an operation of the history has used with success."""
+    is_plain: bool = False
+    """True if operations use plain forms, except those that a script names."""
     _of_key: dict[tuple[str, str], str] = field(default_factory=dict)
 
     def of_key(self, family: str, key: str, pinned: str | None) -> str:
@@ -174,20 +177,39 @@ class Call:
     chooser: FormChooser
     number: int = 0
     pins: Pins | None = None
+    invocation: Invocation | None = None
+    part: int = 0
     families: dict[str, None] = field(default_factory=dict)
     forms: dict[str, None] = field(default_factory=dict)
     requests: list[Request] = field(default_factory=list)
     _rng: Rng | None = None
+    _unsent_forms: tuple[str, ...] = ()
+
+    def _scripted(self) -> Part:
+        return next(iter(self.invocation.parts[self.part :] if self.invocation else ()), Part())
+
+    def add_request(self, text: str) -> Request:
+        """In a script, this waits for the request's turn. One that has no turn follows its predecessor at once."""
+        if self.invocation and self.invocation.wait_for_turn:
+            sent = sum(each.part == self.part for each in self.requests)
+            self.invocation.wait_for_turn(next(iter(self._scripted().turns[sent:]), 0))
+        self.requests.append(Request(self.chooser.now(), text, part=self.part, forms=self._unsent_forms))
+        self._unsent_forms = ()
+        return self.requests[-1]
 
     def choose(self, family: str, key: str | None) -> str:
         names = self.chooser.names[family]
         name = None if self.pins is None else self.pins.get(family, names[0])
+        if name is None and self.chooser.is_plain:
+            name = next((each for each in self._scripted().forms if each in names), names[0])
         if key is not None:
             name = self.chooser.of_key(family, key, name)
         elif name is None:
             self._rng = self._rng or Rng(self.chooser.seed, self.number)
             name = names[self._rng.below(len(names))]
         self.families[family] = self.forms[name] = None
+        if name != names[0]:
+            self._unsent_forms += (name,)
         return name
 
 

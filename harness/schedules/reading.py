@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from importlib.metadata import version
+from itertools import zip_longest
 from math import isfinite
 from typing import Any, Final, TypeVar
 
@@ -23,7 +24,7 @@ from raftstorm.harness.nemesis.commands import MAX_LOAD, Begin, Load, Note, chec
 from raftstorm.harness.nemesis.fault_arguments import check_names
 from raftstorm.harness.nemesis.power import cuts_power
 from raftstorm.harness.nemesis.schedule import Condition
-from raftstorm.harness.plugins.client import READ_MODES, Invocation
+from raftstorm.harness.plugins.client import READ_MODES, Invocation, Part
 from raftstorm.harness.plugins.fault import ClusterView, FaultKind, NoTarget
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.topology import Topology
@@ -42,7 +43,7 @@ _SECONDS_KEY: Final = re.compile(r"(?<!_per)_s$")
 """Matches a key such as `offset_s`, but not a rate such as `bytes_per_s`."""
 _CONDITIONS: Final = ("begin_when", "end_when")
 _COMMON_KEYS: Final = (*_TIMES, *_CONDITIONS, "kind", "variant", "episode")
-_OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read")
+_OPERATION: Final = ("at", "process", "f", "key", "value", "value_json", "read", "node", "turns", "forms")
 
 FORMAT: Final = 1
 _FORMAT_COMMENT: Final = re.compile(
@@ -321,10 +322,23 @@ def _operation(table: Mapping[str, Any], bounds: Bounds) -> Invocation:
         read=_mode(table, f, bounds),
         time=round(at_s * NS),
         process=_process(table),
+        node=table.get("node"),
+        parts=_parts(table),
     )
+    if invocation.node not in (None, *(nodes := bounds.topology.client_nodes if bounds.topology else bounds.nodes)):
+        raise BadInput(f"'node' takes one of {', '.join(nodes)}, not {invocation.node!r}")
     if not bounds.owned(invocation):
         raise BadInput(f"no workload of this run has operations on {_describe_target(invocation)}")
     return invocation
+
+
+def _parts(table: Mapping[str, Any]) -> tuple[Part, ...]:
+    try:
+        turns = msgspec.convert(table.get("turns", []), list[tuple[int, ...]])
+        forms = msgspec.convert(table.get("forms", []), list[tuple[str, ...]])
+    except msgspec.ValidationError:
+        raise BadInput("'turns' takes lists of numbers, like [[1], [4, 5]], and 'forms' lists of names") from None
+    return tuple(Part(*each) for each in zip_longest(turns, forms, fillvalue=()))
 
 
 def _missing_value(tables: Sequence[Mapping[str, Any]], headings: Sequence[_Heading]) -> str:

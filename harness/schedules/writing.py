@@ -100,6 +100,12 @@ def _operation_lines(operation: Invocation) -> Iterator[str]:
         yield _value_line(operation.value)
     if operation.read is not None:
         yield f"read = {toml(operation.read)}\n"
+    if operation.node is not None:
+        yield f"node = {toml(operation.node)}\n"
+    if operation.parts:
+        yield f"turns = {toml([part.turns for part in operation.parts])}\n"
+    if any(part.forms for part in operation.parts):
+        yield f"forms = {toml([part.forms for part in operation.parts])}\n"
 
 
 def _value_line(value: Any) -> str:

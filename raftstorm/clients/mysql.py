@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from functools import partial
-from typing import Any, ClassVar
+from typing import Any, ClassVar, Final
 
 import pymysql
 from pymysql.constants import CLIENT
@@ -27,6 +27,12 @@ from raftstorm.clients.sql_forms import (
 from raftstorm.clients.sql_settings import mysql_limits
 
 __all__ = ["Form", "MySQL", "Table"]
+
+_CONNECT: Final = """from pymysql import Connection, Error, constants  # pip install 'PyMySQL[rsa]'
+
+def connect(host, port):
+    login = dict(user={!r}, password=os.getenv("PASSWORD", ""))
+    return Connection(host=host, port=port, autocommit=True, client_flag=constants.CLIENT.FOUND_ROWS, **login)"""
 
 
 def _replace(row: Row) -> None:
@@ -66,6 +72,8 @@ class MySQL(SQL):
         # An unknown syntax, table, variable, value or feature, and TiDB's unsupported level and change of schema
         **dict.fromkeys((1064, 1146, 1193, 1231, 1235, 1295, 8048, 8200), Unsupported),
     }
+    drop_schema = "drop schema if exists {}"
+    idle_timeout = "set idle_transaction_timeout = 10"
     lock_timeout = "set lock_wait_timeout = 1, innodb_lock_wait_timeout = 1"
     maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
         "vacuum": ["optimize table {table}"],
@@ -86,13 +94,16 @@ class MySQL(SQL):
         }
         return pymysql.connect(host=self.host, port=self.port, user=user, autocommit=True, **defaults | options)
 
+    def driver_code(self) -> tuple[str, str]:
+        return _CONNECT.format(self.user or "root"), self.db.password.decode("latin1")
+
     def session_statements(self) -> list[str]:
         return [
             f"use {self.schema}",
             "set names latin1",  # as in the tables, or a parameter could not use an index
             "set wsrep_sync_wait = 1",  # without these two, a node may read before it has applied another's commit
             "set group_replication_consistency = 'BEFORE'",
-            "set idle_transaction_timeout = 10",  # a client that is cut off must not keep its locks
+            self.idle_timeout,
         ]
 
     def begin(self, *, on_replica: bool) -> None:

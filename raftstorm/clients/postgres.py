@@ -25,6 +25,11 @@ _MERGE: Final = (
     f"when not matched then {INSERT.replace(' into {table}', '')}"
 )
 _PARTITION: Final = "create table if not exists part{0} partition of parts for values with (modulus 2, remainder {0})"
+_CONNECT: Final = """from psycopg import Connection, Error  # pip install 'psycopg[binary]'
+
+def connect(host, port):
+    login = dict(user={!r}, dbname={!r}, password=os.getenv("PASSWORD"))
+    return Connection.connect(host=host, port=port, autocommit=True, **login)"""
 
 
 def _indexed(method: str, expression: str, operator: str = "=") -> Form:
@@ -89,6 +94,8 @@ class Postgres(SQL):
         # An unknown feature, syntax, function, column, object, table or value of a setting
         **dict.fromkeys(("0A000", "42601", "42883", "42703", "42704", "42P01", "22023"), Unsupported),
     }
+    drop_schema = "drop schema if exists {} cascade"
+    idle_timeout = "set idle_in_transaction_session_timeout = '10s'"
     lock_timeout = "set lock_timeout = '5s'"
     maintenance: ClassVar[Mapping[str, Sequence[str]]] = {
         "vacuum": ["vacuum (freeze, analyze) {table}"],
@@ -111,13 +118,16 @@ class Postgres(SQL):
             host=self.host, port=self.port, autocommit=True, prepare_threshold=2**31, **login | options
         )
 
+    def driver_code(self) -> tuple[str, str]:
+        return _CONNECT.format(self.db.info.user, self.db.info.dbname), self.db.info.password
+
     def session_statements(self) -> list[str]:
         return [
             f"set search_path = {self.schema}",
             "set enable_seqscan = off",  # the tables are too small for the planner to prefer an index
             "set jit = off",  # which the cost of a disabled scan would trigger
             "set deadlock_timeout = '20ms'",
-            "set idle_in_transaction_session_timeout = '10s'",  # a client that is cut off must not keep its locks
+            self.idle_timeout,
         ]
 
     def begin(self, *, on_replica: bool) -> None:

@@ -18,7 +18,18 @@ from typing import Any, Final
 from redis import Connection, exceptions
 from redis.crc import key_slot
 
-from raftstorm.client import Client, Definite, Forms, Indefinite, NotLeader, Status, Unsupported, fault, parameter
+from raftstorm.client import (
+    Client,
+    Definite,
+    Forms,
+    Indefinite,
+    NotLeader,
+    Standalone,
+    Status,
+    Unsupported,
+    fault,
+    parameter,
+)
 from raftstorm.clients.redis_forms import COUNTERS, REGISTERS, SETS, Form
 from raftstorm.clients.redis_settings import expected_losses
 
@@ -40,6 +51,16 @@ _REJECTION_CODES: Final = ("MISCONF ", "NOREPLICAS ", "BUSY ")
 _UNSUPPORTED: Final = re.compile(
     r"unknown|syntax|wrong number|unsupported|not (supported|implemented|allowed)|disabled|no permissions", re.I
 )
+_DRIVER: Final = """import shlex, redis  # pip install redis
+
+def connect(host, port):
+    login = dict(username={!r}, password=os.getenv("PASSWORD"))
+    return redis.Connection(host, port, protocol=2, decode_responses=True, **login)
+
+def send(connection, command):
+    connection.send_command(*shlex.split(command))
+    reply = connection.read_response()
+    return "(nil)" if reply is None else str(reply)"""
 
 
 class _Redirected(Definite):
@@ -236,6 +257,11 @@ class Redis(Client):
 
     def _key(self, key: str) -> str:
         return f"{self.prefix}{{{key}}}"
+
+    def standalone(self, requests: Sequence[str]) -> tuple[Standalone, dict[str, str]]:
+        keys = dict.fromkeys(word for each in requests for word in each.split() if word.startswith(f"{self.prefix}{{"))
+        code = _DRIVER.format(self.username or None)
+        return Standalone([f"DEL {key}" for key in keys], program=code), {"PASSWORD": self.password}
 
     # Roles
 

@@ -15,7 +15,18 @@ from threading import Lock
 from typing import Any, ClassVar, Final
 from zlib import crc32
 
-from raftstorm.client import Client, Definite, Forms, Indefinite, NotLeader, Refused, Unsupported, fault, parameter
+from raftstorm.client import (
+    Client,
+    Definite,
+    Forms,
+    Indefinite,
+    NotLeader,
+    Refused,
+    Standalone,
+    Unsupported,
+    fault,
+    parameter,
+)
 from raftstorm.clients import sql_forms
 from raftstorm.clients.sql_forms import LEVELS, SERIALIZABLE, Form, Reply, Row, Table, literal_of
 
@@ -25,6 +36,18 @@ MAX_PAUSE_S: Final = 0.03
 DENIAL_S: Final = 10.0
 """A server that is being set up may deny a correct login for this long."""
 _maintenance: Final[dict[tuple[str, int, str], Lock]] = {}
+_SEND: Final = """
+
+def send(connection, statement):
+    cursor = connection.cursor()
+    try:
+        cursor.execute(statement)
+    except Error as error:
+        return error
+    if cursor.description:
+        return " ".join(repr(str(row[0]).strip()) for row in cursor if row[0] is not None) or "no row"
+    return f"{cursor.rowcount} changed" if cursor.rowcount > 0 else "ok"
+"""
 
 
 class Denied(Definite):
@@ -67,9 +90,17 @@ class SQL(Client):
     errors: ClassVar[Mapping[Any, type[Exception]]]
     """What each code of an error means."""
     driver_error: ClassVar[type[Exception]]
+    idle_timeout: ClassVar[str]
+    """A client that is cut off must not keep its locks."""
     lock_timeout: ClassVar[str]
     """Maintenance sends this first. MySQL does not detect a deadlock of table locks with row locks."""
     maintenance: ClassVar[Mapping[str, Sequence[str]]]
+
+    drop_schema: ClassVar[str]
+
+    def driver_code(self) -> tuple[str, str]:
+        """Returns Python code that defines `connect(host, port)` and `Error`, and the password that it needs."""
+        raise NotImplementedError
 
     def open_connection(self, **options: Any) -> Any:
         """Returns a connection of the driver, in autocommit mode. Override it to pass `options`, as for TLS."""
@@ -241,11 +272,29 @@ class SQL(Client):
         if name in self._missing:
             raise Unsupported(self._missing[name])
 
+    def standalone(self, requests: Sequence[str]) -> tuple[Standalone, dict[str, str]]:
+        words, forms = set(re.findall(r"\w+", " ".join(requests))), type(self).conditions.table.values()
+        schema, (use, *optional) = f"{self.schema[:50]}_reproduce", self.session_statements()
+        session = [schema.join(use.rsplit(self.schema, 1))]
+        for statement in optional:
+            with suppress(Unsupported, Denied):
+                if statement != self.idle_timeout:  # which a person who types the statements would exceed
+                    self.query(statement)
+                    session.append(statement)
+        setup = [self.drop_schema.format(schema), f"create schema {schema}", session[0]]
+        for table, statements in self.schema_statements().items():
+            if table in words:
+                own = " ".join(each for each in requests if table in each)
+                used = (form for form in forms if form.setup and form.sql.partition("{")[0] in own)
+                setup += [*statements, *(form.setup.format(table=table) for form in used)]
+        code, password = self.driver_code()
+        return Standalone(setup, session, code + _SEND), {"PASSWORD": password}
+
     # Operations
 
     def transact(self, steps: Sequence[Sequence[Any]]) -> list[list[Any]]:
         with self.transaction():
-            return [[f, key, self._step(f, key, value)] for f, key, value in steps]
+            return [[f, key, self._step(f, key, value)] for f, key, value in self.each_step(steps)]
 
     def _step(self, f: str, key: str, value: Any) -> Any:
         if f not in ("r", "at-least"):
@@ -259,8 +308,9 @@ class SQL(Client):
     def read_together(self, keys: Sequence[str], mode: str = LINEARIZABLE) -> list[Any]:
         with self.transaction(mode):
             if mode == LINEARIZABLE:
-                return [self._step("r", key, None) for key in keys]
-            return [_decode(Row(self, key).select(sql_forms.SELECT)) for key in keys]  # a replica takes no locks
+                return [self._step("r", key, None) for key in self.each_step(keys)]
+            # A replica takes no locks.
+            return [_decode(Row(self, key).select(sql_forms.SELECT)) for key in self.each_step(keys)]
 
     def read(self, key: str, mode: str = LINEARIZABLE) -> Any:
         return self.read_together([key], mode)[0]
@@ -283,7 +333,8 @@ class SQL(Client):
 
     def set_read(self, key: str, mode: str = LINEARIZABLE) -> list[int]:
         with self.transaction(mode):
-            return self._members(key)
+            [members] = map(self._members, self.each_step([key]))
+        return members
 
     def set_add(self, key: str, element: int) -> None:
         with self.transaction():

@@ -60,6 +60,10 @@ def literal_of(key: str) -> str:
     return f"'{key}'"
 
 
+def _hash(text: str) -> int:
+    return int(sha256(text.encode()).hexdigest(), 16)
+
+
 @dataclass
 class Row:
     """One step's access to the row of a key. `f` is "r", "w", "append" or "add"."""
@@ -89,7 +93,8 @@ class Row:
             text, changed = str(sum(map(int, old), self.argument)), f"concat(cast({table}.val as decimal) + {text})"
         value = self._table.value.format(f"'{text}'")
         # The same step always sends the same statement. MySQL's upsert would mistake two keys with one id for one.
-        number = int(sha256(f"{self.key} {self.argument}".encode()).hexdigest()[:14], 16)
+        # The order of a row's ids does not depend on its key, because a replay of its statements has another.
+        number = (_hash(str(self.argument)) % 90 + 10) * 10**12 + _hash(self.key) % 10**12
         fields = {"id": number, "value": value, "changed": changed or value}
         reply: Reply = self.client.send(template.format(table=table, key=key, where=self._where, **fields), key)
         return reply

@@ -10,11 +10,13 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 
+import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.fault_intervals import PRECISE_NS
@@ -34,6 +36,7 @@ from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
+from raftstorm.results.analysis.transcript import IN_TURN, PROGRAM, STANDALONE, Line, Standalone, stored_transcript
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
@@ -77,7 +80,8 @@ def write_bug_report(folder: RunFolder, failure: Failure) -> None:
     if blocks := report_blocks(folder, failure):
         if sources := json.loads(folder.text_of(SOURCES) or "{}"):
             blocks += [PRIVATE_PART, *_section("Servers", _limited(_servers(sources)))]
-            blocks += _section("Requests", _requests(failure.workload, sources))
+            if not folder.run().get(IN_TURN):
+                blocks += _section("Requests", _requests(failure.workload, sources))
         write_atomically(folder.path / BUG_REPORT, encode(blocks))
     (folder.path / SOURCES).unlink(missing_ok=True)
 
@@ -103,14 +107,15 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
     stacks = f"The reporter has each server's threads and connections, in nodes/NAME/{STACKS}." if has_stacks else ""
     # Any other cause only repeats the events.
     is_informative = {Harm.WRONG_DATA: cause.is_known, Harm.CRASH: False}.get(harm_of(failure), True)
+    lines = stored_transcript(folder, anomaly)
     return [
         "# " + escape(f"{system}: {title} {triggers.describe(circumstance) if circumstance else ''}"),
         "Found by raftstorm, a test tool that sends requests to a system, injects faults, and checks the responses.",
         *_section("Setup", [_bullets(_setup(evidence))]),
-        *_section("Steps", _steps(anomaly, evidence)),
+        *_section("Steps", _script_steps(lines, evidence) if lines else _steps(anomaly, evidence)),
         *_section("Expected behaviour", _expected(failure, verdict, evidence)),
         *_section("Observed behaviour", [*_observed(found, anomaly, is_informative), *_errors(anomaly, evidence)]),
-        *_section("What the clients sent", _sent(failure, anomaly)),
+        *_section("What the clients sent", () if lines else _sent(failure, anomaly)),
         *_section("Logs", [*_limited(_logs(anomaly, cause, evidence)), stacks]),
         *_section("Reproducing it", _reproduction(folder, evidence)),
     ]
@@ -202,6 +207,56 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
         yield _POWER_FAILURE
 
 
+def _standalone(evidence: Evidence) -> Standalone:
+    with suppress(msgspec.ValidationError):
+        return msgspec.convert(evidence.run.get(STANDALONE), Standalone)
+    return Standalone()
+
+
+def _script_steps(lines: Sequence[Line], evidence: Evidence) -> Iterator[str]:
+    """Yields the set-up, and a table with a column for each session."""
+    given, nodes = _standalone(evidence), {line.session: line.node for line in lines}
+    ending = ";" if given.session else ""  # as the clients of SQL servers need
+    setup = [line for line in lines if line.is_setup]
+    if any(line.is_wrong or line.session != "A" for line in setup):
+        setup = []
+    if requests := [*given.setup, *(line.request.text for line in setup)]:
+        names = [line.name for line in setup if line.name]
+        yield escape(f"Prepare the server{f' (this includes {join_and(names)})' if names else ''}:")
+        yield fenced("\n".join(_limited(each + ending for each in requests)), "text")
+    if given.session:
+        yield f"Open {plural(len(nodes), 'session')}, and begin each with:"
+        yield fenced("\n".join(each + ending for each in given.session), "text")
+    yield "Send these requests from top to bottom. Each is followed by its response."
+    cells = [cell for line in lines[len(setup) :] for cell in _cells(line, lines, ending)]
+    faults = [fault for fault in evidence.during(0, evidence.end_ns) if victims(fault)]
+    for fault in faults:
+        since_ns = max((time for time, _, _ in cells if time < fault.from_ns), default=0)
+        step = _fault_step(fault, evidence.end_ns, evidence, f"After {format_duration(fault.from_ns - since_ns)}")
+        cells.append((fault.from_ns, "A", f"**{escape(step)}**"))
+    titles = [f"Session {name}" + (f" on {node}" if len(evidence.nodes) > 1 else "") for name, node in nodes.items()]
+    rows = [["", *map(escape, titles)], ["---"] * (len(nodes) + 1)]
+    for position, (_, session, text) in enumerate(sorted(cells), start=1):
+        rows.append([str(position), *(text if name == session else "" for name in nodes)])
+    yield "\n".join(_limited("| " + " | ".join(cell.replace("|", "\\|") for cell in row) + " |" for row in rows))
+    if any(Effect.LOSES_UNSYNCED_DATA in fault.effects for fault in faults):
+        yield _POWER_FAILURE
+
+
+def _cells(line: Line, lines: Sequence[Line], ending: str) -> Iterator[tuple[int, str, str]]:
+    """Yields the time, the session and the text of a request, and separately those of a response that came late."""
+    request = line.request
+    before = [*filter(None, [line.name, line.pause_s and f"{line.pause_s * 1000:.0f} ms later"])]
+    sent = "".join(f"{escape(str(each))}: " for each in before) + code_span(request.text + ending)
+    response = "no response" if request.response is None else f"→ {code_span(request.response)}"
+    response += " **✗ wrong result**" if line.is_wrong else ""
+    if any(request.time < other.request.time < (request.response_time or 0) for other in lines):
+        yield request.time, line.session, f"{sent} *waits*"
+        yield request.response_time or 0, line.session, f"*returns* {response}"
+    else:
+        yield request.time, line.session, f"{sent} {response}"
+
+
 def _load(evidence: Evidence) -> Iterator[str]:
     if not evidence.operations:
         return
@@ -223,7 +278,7 @@ def _pause_steps(faults: Sequence[Fault], evidence: Evidence) -> Iterator[tuple[
             yield from_ns, f"At {format_time(from_ns)}, pause the requests until {end}."
 
 
-def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence) -> str:
+def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence, when: str = "") -> str:
     nodes = victims(fault)
     leaders = [each.node for each in last_leaders(fault.requested_ns, evidence)]
     requests = [event for event in fault.recorded if event.type is EventType.INVOKE]  # to inject it, and to heal it
@@ -240,7 +295,8 @@ def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence) -> str:
         verb = "block network traffic" if Effect.CUTS_LINKS in fault.effects else f"inject the {fault.noun}"
         action = f"{verb} ({nodes[0]} {fault_event(fault, nodes[0], evidence).text})"
     leader = f"while {leaders[-1]} is the leader, " if leaders else ""
-    return f"At {format_time(min(fault.onset().latest, failed_ns))}, {leader}{action}."
+    when = when or f"At {format_time(min(fault.onset().latest, failed_ns))}"
+    return f"{when}, {leader}{action}."
 
 
 def _expected(failure: Failure, verdict: StoredVerdict, evidence: Evidence) -> Iterator[str]:
@@ -315,6 +371,9 @@ def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
     reproducer = folder.text_of(REPRODUCER)
     if not reproducer:
         return
+    if 0 < len(program := _standalone(evidence).program) < MAX_SECTION_CHARACTERS:
+        yield "This program needs only the driver. It exits with 1 if the bug shows, as it did in every check."
+        yield from (f"<details><summary>{PROGRAM}</summary>", fenced(program.strip(), "python"), "</details>")
     # Earlier releases stored the rate only as the end of this sentence.
     rate = evidence.run.get("failure_rate") or str(evidence.run.get("shrunk")).rpartition(": ")[2]
     yield escape(f"The test {rate}.")

@@ -246,6 +246,7 @@ class Reducer:
                 shrunk.rate,
                 best_of=shrunk.best_of,
                 forms=shrunk.needed_forms,
+                standalone=shrunk.standalone,
             )
         run = str(shrunk.example.path.relative_to(self.store.folder))
         return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)

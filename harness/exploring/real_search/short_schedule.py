@@ -30,7 +30,7 @@ def short_schedule_of(source: Occurrence, shrunk: Shrunk) -> ShortSchedule:
     script = shrunk.schedule.script
     return ShortSchedule(
         failure=replace(example.group.primary, forms=shrunk.needed_forms),
-        text=write_script(script) if script.faults else "",
+        text=write_script(script) if script.faults or script.operations else "",
         options={},
         size=str(shrunk.schedule),
         failed=shrunk.rate.failed,

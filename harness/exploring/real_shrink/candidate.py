@@ -17,7 +17,7 @@ from __future__ import annotations
 from bisect import bisect_right
 from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from itertools import accumulate, pairwise
 from math import ceil, inf
 from typing import Any, Final
@@ -38,6 +38,7 @@ from raftstorm.harness.exploring.real_shrink.settings import Setting
 from raftstorm.harness.nemesis.fault_arguments import STEPS
 from raftstorm.harness.plugins.forms import narrowed
 from raftstorm.harness.plugins.generator.base import NS
+from raftstorm.harness.run.driver.turns import has_turns
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import TIMEOUT_S, time_limit_for
 from raftstorm.results.storage.untrusted_values import plain
@@ -93,6 +94,8 @@ class FaultSelection:
     """True if power failures that were strict lose only what ext4 or XFS can."""
     forms: tuple[str, ...] | None = None
     """The client's forms that it uses beside the plain ones. None stands for `Recording.suspect_forms`."""
+    script: Script | None = field(default=None, hash=False)
+    """A script of requests that replaces the recorded faults and load."""
 
     def used_forms(self, recording: Recording) -> tuple[str, ...]:
         return recording.suspect_forms if self.forms is None else self.forms
@@ -141,8 +144,9 @@ class Schedule:
         """The options of a run that plays this schedule."""
         # In a failed cluster, every wait of every episode may time out, and a trial should not sit through them all.
         limit_s = 2 * self.time_limit_s + TIMEOUT_S if self.episodes else time_limit_for(self.script, self.time_limit_s)
+        varied = {key: str(value) if key == "concurrency" else value for key, value in self.varied}
         options = {"nemesis": list(self.script.kinds), "time-limit": limit_s, "final-restart": self.final_restart}
-        return options | dict(self.varied) | ({"forms": list(self.forms)} if self.forms else {})
+        return options | varied | ({"forms": list(self.forms)} if self.forms else {})
 
     @property
     def description(self) -> str:
@@ -161,11 +165,16 @@ class Schedule:
         counts = Counter(episode.kind for episode in episodes if not episode.is_background)
         parts = [f"{kind}, once" if count == 1 else f"{kind}, {count} times" for kind, count in counts.items()]
         parts += [episode.kind for episode in episodes if episode.is_background]
+        if has_turns(self.script.operations):
+            parts = [f"a script of {plural(len(self.script.operations), 'operation')}"]
+            parts += [f"then a {fault.kind} fault" for fault in self.script.faults]
         if self.final_restart:
             parts.append("a restart of all nodes at the end")
         return "; ".join(parts) or "no fault"
 
     def __str__(self) -> str:
+        if has_turns(self.script.operations):
+            return f"{plural(len(self.script.faults), 'fault')}, {plural(len(self.script.operations), 'operation')}"
         restart = ", final restart" if self.final_restart else ""
         return f"{plural(len(self.script.faults), 'fault')}, {self.time_limit_s:g} s{restart}"
 
@@ -173,6 +182,9 @@ class Schedule:
 def schedule_of(candidate: FaultSelection, recording: Recording) -> Schedule:
     lay_out = _schedule_of_episodes if candidate.episodes else _schedule_of_faults
     schedule = replace(lay_out(candidate, recording), varied=candidate.varied)
+    if candidate.script:
+        length_s = max((fault.until_s for fault in candidate.script.faults), default=0) + MIN_LENGTH_S
+        schedule = replace(schedule, script=candidate.script, time_limit_s=length_s)
     if recording.forms:
         schedule = replace(schedule, forms=tuple(narrowed(recording.forms_option, candidate.used_forms(recording))))
     if candidate.relaxed:

@@ -35,19 +35,21 @@ from raftstorm.harness.exploring.real_shrink.episodes import (
 )
 from raftstorm.harness.exploring.real_shrink.pinning import pinned_steps
 from raftstorm.harness.exploring.real_shrink.recorded_faults import RecordedFault, read_timeline
+from raftstorm.harness.exploring.real_shrink.request_guesses import Surroundings
 from raftstorm.harness.exploring.real_shrink.settings import Setting, settings_of
 from raftstorm.harness.plugins.client import Invocation
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.plan import Plan
-from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.schedules.observed_conditions import scripted_id
 from raftstorm.harness.schedules.timeline import TimedCommand
 from raftstorm.results.analysis.cause.evidence import Evidence
 from raftstorm.results.analysis.cause.preceding_faults import ON_DISK, with_circumstances
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
 from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failure, sightings_in
+from raftstorm.results.analysis.sent_requests import REQUESTS
 from raftstorm.results.analysis.triggers import CANDIDATES, FAILED_BY, NO_FAULT
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.stored_verdict import decode_verdict
@@ -57,6 +59,8 @@ MIN_EPISODES: Final = 4
 """A schedule whose episodes have no names is shrunk by episodes only if it has this many."""
 MIN_STEP_S: Final = 0.5
 """The least time from one injection or healing to the next. It corrects an episode that a crash has cut short."""
+MAX_SCRIPTED: Final = 4
+"""Scripts of requests are tried for this many anomalies, each with this many faults."""
 VARIABLE: Final = {Harm.WRONG_DATA: ("call-timeout", "rate"), Harm.CRASH: ("rate",)}
 """The options that may make a harm likelier. More load or a longer timeout could cause an outage of its own."""
 
@@ -98,6 +102,9 @@ class Recording:
     suspect_forms: tuple[str, ...] = ()
     """Those that trials use at first."""
     forms_option: Sequence[str] = ()
+    plan: Plan | None = None
+    anomalies: Sequence[Surroundings] = ()
+    """Some anomalies of the failure, if the client has recorded their requests."""
 
     @property
     def other_workloads(self) -> frozenset[Setting]:
@@ -202,6 +209,8 @@ def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recordi
     options = replay.experiment.stored_options()
     forms = _possible_forms(folder, target)
     return Recording(
+        plan=replay,
+        anomalies=_with_requests(folder, history, target, faults),
         forms=forms,
         suspect_forms=target.forms if harm_of(target.failure) is Harm.WRONG_DATA else forms,
         forms_option=replay.experiment.forms,
@@ -226,6 +235,22 @@ def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recordi
         effects={event.f: effects_of(event) for event in history.nemesis if event.effects},
         episodes=_played_episodes(replay.script, history, ends_ns) if replay.script else (),
     )
+
+
+def _with_requests(
+    folder: RunFolder, history: History, target: Sighting, faults: Sequence[RecordedFault]
+) -> list[Surroundings]:
+    verdict, found = decode_verdict(folder.verdict()), list[Surroundings]()
+    shown = sightings_in(verdict)
+    alike = [each for each in shown if each.failure.symptom == target.failure.symptom and target.recurs_as(each)]
+    for position in dict.fromkeys(at for each in (target, *alike) for at in shown.get(each, ())):
+        anomaly = verdict.anomalies[position]
+        if REQUESTS in anomaly.details and harm_of(target.failure) is Harm.WRONG_DATA and len(found) < MAX_SCRIPTED:
+            ids = [scripted_id(str(each)) for each in listing(anomaly.details.get(CANDIDATES))][:MAX_SCRIPTED]
+            suspects = [each.by_role for each in faults if scripted_id(each.id) in ids and not each.steps]
+            restart = [ScriptedFault(0, 0, "kill", "all")] if "" in ids else []
+            found.append(Surroundings.read(folder, history, anomaly, [*suspects, *restart]))
+    return [each for each in found if each.own and target.failure.workload]
 
 
 def _possible_forms(folder: RunFolder, target: Sighting) -> tuple[str, ...]:

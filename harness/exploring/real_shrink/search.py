@@ -1,7 +1,8 @@
 """Searches for the smallest schedule that still fails on real nodes, and measures how often it does.
 
 A *candidate* is a part of the recorded run, and a *trial* is one run of a candidate. A candidate that fails is
-*accepted* as the smallest so far. One pass proves little, so candidates get several trials. The steps are:
+*accepted* as the smallest so far. One pass proves little, so candidates get several trials. If the client
+records its requests, a script of a few of them is tried first (request_search.py). Otherwise the steps are:
 
 1. Reproduce: try guesses, such as the most suspect fault alone, until one fails. Remove the client's forms that it
    does not need. Then run once without faults.
@@ -24,6 +25,8 @@ from math import ceil, log
 from pathlib import Path
 from typing import Final, NamedTuple
 
+import msgspec
+
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.checkers.verdict import Verdict
@@ -45,10 +48,13 @@ from raftstorm.harness.exploring.real_shrink.candidate_runner import (
 )
 from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeCandidates
 from raftstorm.harness.exploring.real_shrink.recording import Recording
+from raftstorm.harness.exploring.real_shrink.request_search import forms_in
+from raftstorm.harness.exploring.real_shrink.request_trials import CALL_TIMEOUT_S, Reduced, reduce_requests
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without
 from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Rate, Target
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
+from raftstorm.results.analysis.transcript import Standalone
 
 MAX_ATTEMPTS: Final = 4
 """The most trials that a subset of the faults gets."""
@@ -90,6 +96,8 @@ class Shrunk(NamedTuple):
     """One more than the number of other candidates that were measured and found unreliable."""
     needed_forms: tuple[str, ...] = ()
     """The client's forms without each of which trials have passed."""
+    standalone: Standalone | None = None
+    """Set if the schedule is a script of requests."""
 
 
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:
@@ -149,6 +157,8 @@ class RealShrinker:
         """Candidates that have failed. Shrinking goes on from the last, which is `_smallest`."""
         self._passes_without: dict[str, int] = {}
         """For each remaining form, how many trials have passed with just the others."""
+        self._reduced: Reduced | None = None
+        self.why_no_script = ""
 
     def _plan_trial(self, number: int, schedule: Schedule) -> RealTrial:
         template = self.template
@@ -165,11 +175,12 @@ class RealShrinker:
         """Returns the best result that time allows, or None if no candidate showed the failure."""
         passed_with_relaxed_power = False
         try:
-            if self._reproduce():
+            if not self._reduce_requests() and self._reproduce():
                 self._remove_forms()
                 self._try_without_faults()
                 self._remove_faults()
                 self._remove_kinds()
+                self._concentrate_load()
                 passed_with_relaxed_power = self._relax_power()
                 self._shorten()
                 self._measure_until_reliable()
@@ -189,6 +200,8 @@ class RealShrinker:
         # A schedule that seldom fails may have passed with the milder power failures by chance.
         needs_strict_power = passed_with_relaxed_power and rate.failed > rate.runs / 2
         rejected = [each for each in self._measurement_trials if each != candidate and not self._is_reliable(each)]
+        if reduced := self._reduced:
+            return Shrunk(example.schedule, rate, example, trials, False, 1, reduced.needed_forms, reduced.standalone)
         forms = self._needed_forms(rate)
         return Shrunk(example.schedule, rate, example, trials, needs_strict_power, len(rejected) + 1, forms)
 
@@ -224,6 +237,49 @@ class RealShrinker:
             return False
         self._accept(candidate)
         return True
+
+    def _reduce_requests(self) -> bool:
+        """Accepts a script of requests, if there is one that fails reliably in ordinary runs."""
+        recording, runner, target = self.recording, self._candidate_runner, self.target
+        if recording.plan is None or not recording.anomalies:
+            return False
+        self.progress.begin("reducing requests")
+        reduced = reduce_requests(recording.plan, recording.anomalies, self.progress, self.progress.time_left_s() * 0.6)
+        if isinstance(reduced, str):
+            self.why_no_script = reduced
+        else:
+            script = reduced.script
+            candidate = FaultSelection(
+                frozenset(),
+                script=script,
+                forms=tuple(forms_in(script)),
+                removed=recording.other_workloads,
+                varied=(("call-timeout", CALL_TIMEOUT_S),),
+            )
+            # These are the failure's own operations, so they show better than its run which faults it needs.
+            self.target = runner.target = Target(msgspec.structs.replace(target.sighting, classes=()))
+            self.progress.budget_s += max(0, runner.measurement_s(candidate) * 1.5 - self.progress.time_left_s())
+            self._measure(candidate)
+            if self._fails_often(candidate):
+                self._accept(candidate)
+                self._reduced, runner.has_refused_time = reduced, not reduced.is_minimal
+                return True
+            self.why_no_script = f"the script that was found {self._rate(candidate)}"
+            self.target = runner.target = target
+            self._measurement_trials.clear()
+        self.progress.echo(f"no script of requests: {self.why_no_script}")
+        return False
+
+    def _concentrate_load(self) -> None:
+        """Halves the keys and the clients of a race, for as long as it fails every time."""
+        if self.recording.plan and self.why_no_script and not self._schedule(self._smallest).script.faults:
+            experiment = self.recording.plan.experiment
+            for key, value, least in (("keys", experiment.keys, 1), ("concurrency", experiment.processes, 2)):
+                while value > least:
+                    value = max(least, value // 2)
+                    fewer = replace(self._smallest, varied=tuple((dict(self._smallest.varied) | {key: value}).items()))
+                    if not self._accept_if_it_always_fails(fewer, reserved_measurements=1):
+                        break
 
     # Steps 1 to 4: finding the smallest candidate that fails
 

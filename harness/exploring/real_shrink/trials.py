@@ -21,6 +21,7 @@ from raftstorm.harness.run.config.plugin_selection import NONE
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.schedules.writing import toml, write_with_repeats
 from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.transcript import PROGRAM, STANDALONE, Standalone
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path, repeat_command
 from raftstorm.results.nightly.bug_report import write_bug_report
 from raftstorm.results.storage.replay_command import replay_command
@@ -126,6 +127,7 @@ def keep_as_test(
     *,
     best_of: int = 1,
     forms: tuple[str, ...] = (),
+    standalone: Standalone | None = None,
 ) -> None:
     """Writes a single file that repeats a failing trial, into the `folder` that has the trial's files."""
     run, schedule = folder.run(), trial.schedule
@@ -140,7 +142,7 @@ def keep_as_test(
     options = list(_option_lines(parse_options(run)))
     if rate.failed:
         options.append(f"runs = {min(MAX_RUNS, tally.passes_needed(best_of))}  # a single run may pass by chance\n")
-    if schedule.script == Script():
+    if schedule.script == Script() or (standalone and not schedule.script.faults):
         options.append(f"nemesis = {toml(NONE)}\n")
     # The file has the comment, the options, and then the schedule's tables, with [[fault]] renamed [[schedule.fault]].
     comment, _, tables = write_with_repeats(schedule.script, head=head).partition("\n\n")
@@ -149,6 +151,10 @@ def keep_as_test(
     nested_tables += "".join(f"{key} = {toml(value)}\n" for key, value in baseline.items())
     write_atomically(folder.path / REPRODUCER, f"{comment.strip()}\n\n{''.join(options)}{nested_tables}".encode())
     facts = {"command": repeat_command(folder.path), "name": folder.name, "shrunk": f"{schedule.recipe}: {rate}"}
+    if standalone:
+        run = run | {STANDALONE: msgspec.to_builtins(standalone)}
+        if standalone.program:
+            write_atomically(folder.path / PROGRAM, standalone.program.encode())
     folder.save_run(run | facts | {REPRODUCES: baseline, "failure_rate": str(rate)})
     write_bug_report(folder, sighting.failure)
 

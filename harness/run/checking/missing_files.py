@@ -108,6 +108,7 @@ class RunMetadata(msgspec.Struct):
     """Each node's final state, if the system reports it."""
     replica_reads: ReplicaReads | None = None
     forms: FormCoverage | None = None
+    operations_in_turn: int = 0
     exits: list[ServerExit] | None = None
     """The exits of the servers, on backends where the run watched for them."""
     omitted_faults: dict[str, list[str]] = {}

@@ -415,7 +415,10 @@ class Coordinator:
             await self._world.sleep(1)
 
     def _operations(self) -> Generator:
-        return self._workload_mix.main(self._world.now())
+        def leader() -> str | None:
+            return name if (name := self._monitor.leader()) in self._plan.topology.client_nodes else None
+
+        return self._workload_mix.main(self._world.now(), leader)
 
     def _may_add_faults(self) -> bool:
         is_switched_on = self.steering is None or self.steering.drawn

@@ -244,7 +244,7 @@ class Interpreter:
         if invocation.process not in self._interjected:
             self._generator = self._generator.update(self._context(), event)
         if self._forms is not None:
-            thread.call = Call(self._forms, self._issued, self._forms.pins.get(invocation.process))
+            thread.call = Call(self._forms, self._issued, self._forms.pins.get(invocation.process), invocation)
         thread.submit(invocation)
 
     async def _drain(self) -> None:

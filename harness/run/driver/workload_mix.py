@@ -10,7 +10,7 @@ decides which of them is used.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Mapping, Sequence, Sized
+from collections.abc import Callable, Mapping, Sequence, Sized
 from dataclasses import dataclass, field, replace
 from math import lcm
 from string import digits
@@ -28,6 +28,7 @@ from raftstorm.harness.plugins.workload import Workload, WorkloadOptions, owner
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.every_node import DueRequests, EveryNode
 from raftstorm.harness.run.driver.rereads import Rereads, Traffic
+from raftstorm.harness.run.driver.turns import InTurn, has_turns
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world import World
 
@@ -90,10 +91,12 @@ class WorkloadMix:
 
         return make
 
-    def main(self, begins_ns: int = 0) -> Generator:
+    def main(self, begins_ns: int = 0, leader: Callable[[], str | None] = lambda: None) -> Generator:
         """Returns the generator for the main phase, which starts at run time `begins_ns`."""
         if self._scripted:
             ends_ns = begins_ns + round(self._experiment.time_limit * NS)
+            if has_turns(self._scripted) and self._options.nodes:
+                return InTurn(self._scripted, self.concurrency, leader, begins_ns=begins_ns, ends_ns=ends_ns)
             return gen.play(self._scripted, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
         combined = self._reserve([self._main_operations(workload) for workload in self._workloads])
         paced = gen.load(self._experiment.rate or None, gen.clients(combined))

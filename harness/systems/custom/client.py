@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cached_property
 from typing import Any, Final
 
-from raftstorm.checkers.events import Request
 from raftstorm.harness.plugins.forms import Call
 from raftstorm.harness.plugins.node import CommandResult, Node
 from raftstorm.harness.shell.server import run_beside_server
@@ -120,13 +119,21 @@ class Client:
 
         It returns a function to which you may pass the response."""
         now = self._current_call.chooser.now
-        request = Request(now(), shortened(mask(str(text), foreign=True), MAX_REQUEST_CHARACTERS))
-        self._current_call.requests.append(request)
+        request = self._current_call.add_request(shortened(mask(str(text), foreign=True), MAX_REQUEST_CHARACTERS))
 
         def record_response(response: object) -> None:
             request.response_time, request.response = now(), shortened(mask(str(response), foreign=True))
+            request.failed = isinstance(response, BaseException)
 
         return record_response
+
+    def each_step(self, steps: Iterable[Any]) -> Iterator[Any]:
+        """Yields a transaction's steps, and notes to which of them each request and each form belongs."""
+        call = self._current_call
+        for step in steps:
+            call.part += 1
+            yield step
+        call.part += 1
 
     def run_command(self, command: str | Sequence[str], *, node: Node | str | None = None) -> Any:
         """Runs a command in the service's own container and returns its stdout. In an `async` method, await it.

@@ -1,0 +1,86 @@
+"""Writes a program that sends the requests of a reduced failure with nothing but the server's driver."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+from typing import Final
+
+from raftstorm.harness.schedules import Script
+from raftstorm.harness.schedules.writing import toml
+from raftstorm.results.analysis.transcript import PROGRAM, Line, Standalone
+
+SHOWN: Final = 1
+FAULT_PROMPT: Final = "Now inject"
+_TEMPLATE: Final = '''"""Usage: python {name} {usage}
+
+Exits with 1 if the bug shows, with 0 if the server responds differently, and with 2 after an error.
+"""
+import os, sys, time, traceback
+from concurrent.futures import ThreadPoolExecutor, wait
+sys.excepthook = lambda *error: (traceback.print_exception(*error), os._exit(2))
+{driver}
+
+SETUP = {setup}
+EACH_SESSION = {session}
+SERVER_OF = {servers}
+STEPS = {steps}  # the session, a pause in seconds, the request, and its response if the bug shows
+
+def open_session(server, requests):
+    host, port = sys.argv[server].rsplit(":", 1)
+    connection = connect(host, int(port))
+    return connection, ThreadPoolExecutor(1), [send(connection, each) for each in requests]
+
+if errors := [each for each in open_session(1, SETUP)[2] if isinstance(each, Exception)]:
+    raise errors[0]
+sessions, sent = {{}}, []
+for name, pause, request, wrong in STEPS:{fault}
+    sessions[name] = connection, thread, _ = sessions.get(name) or open_session(SERVER_OF[name], EACH_SESSION)
+    time.sleep(pause)
+    sent.append(thread.submit(send, connection, request))
+    wait(sent, timeout=1)  # a request that waits for a lock stays pending
+shown = True
+for (name, _, request, wrong), future in zip(STEPS, sent):
+    response = future.result(timeout=60)
+    print(f"{{name}}: {{request}}  -> {{response}}")
+    shown &= wrong == ("an error" if isinstance(response, Exception) else response)
+print("The bug showed." if shown else "The bug did not show.")
+sys.exit(1 if shown else 0)
+'''
+_FAULT: Final = """
+    if len(sent) == {position}:
+        time.sleep({wait_s})
+        print({prompt!r}, flush=True)
+        sys.stdin.readline()
+        sessions.clear()"""
+
+
+def write_program(given: Standalone, lines: Sequence[Line], script: Script) -> str:
+    """`given.program` defines `connect` and `send`."""
+    nodes = [*dict.fromkeys(line.node for line in lines)]
+    faults = ", then ".join(f"{each.kind} ({each.variant or toml(each.exact or {})})" for each in script.faults)
+    prompt = f"{FAULT_PROMPT} the report's fault: {faults}. Press Enter once the server is back."
+    return _TEMPLATE.format(
+        name=PROGRAM,
+        usage=" ".join(["HOST:PORT"] * len(nodes)),
+        driver=given.program.strip(),
+        setup=_list(given.setup),
+        session=_list(given.session),
+        servers={line.session: nodes.index(line.node) + 1 for line in lines},
+        steps=_list(
+            (
+                each.session,
+                each.pause_s,
+                each.request.text,
+                "an error" if each.request.failed else each.request.response,
+            )
+            for each in lines
+        ),
+        fault=faults
+        and _FAULT.format(
+            position=sum(not line.is_final for line in lines), prompt=prompt, wait_s=script.faults[0].at_s
+        ),
+    )
+
+
+def _list(items: Iterable[object]) -> str:
+    return "".join(["[", *(f"\n    {item!r}," for item in items), "\n]"])
