@@ -49,7 +49,7 @@ def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
     edges = [_edge(names, *link, reason) for link, reason in zip(links, reasons, strict=True)]
     keys = {reason.key for reason in reasons if reason.key is not None}
     cycle_length = len(set(cycle.txns))
-    brief, mentioned = _summary(links, reasons, names, table)
+    brief, mentioned, decisive = _summary(links, reasons, names, table)
     legend = "; ".join(f"{names[txn]} ({fmt.transaction(table.operations[txn])})" for txn in names if txn in mentioned)
     return Anomaly(
         kind=classify(cycle),
@@ -60,6 +60,7 @@ def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
             "brief": brief,
             "nodes": nodes(operations)[:cycle_length],
             "edges": edges,
+            "decisive": [table.operations[txn].invoked for txn in decisive[:2]],
             "shown_by": nodes(operations)[cycle_length:],
         },
     )
@@ -67,8 +68,8 @@ def explain(cycle: Cycle, table: Table, explain_edge: EdgeExplainer) -> Anomaly:
 
 def _summary(
     links: Sequence[Link], reasons: Sequence[Reason], names: Mapping[int, str], table: Table
-) -> tuple[str, set[int]]:
-    """Tells a cycle from the read that has missed the oldest write. Also returns the transactions that it mentions."""
+) -> tuple[str, set[int], Link]:
+    """Tells a cycle from the read that has missed the oldest write. Also returns whom it mentions, and that edge."""
 
     def age_ns(link: Link) -> int:
         reader, writer = (table.operations[txn] for txn in link[:2])
@@ -89,7 +90,8 @@ def _summary(
         mentioned.update(txns := (before, after, *reason.shown_by))
         parts.append(fmt.substitute_names(reason.text, [names[txn] for txn in txns]))
     name = _common_name(links, reasons, is_old=bool(missed) and age_ns(links[start]) > 0)
-    return f"{'; '.join(parts)}: {names[links[start][0]]} would come before itself{name and f' ({name})'}", mentioned
+    text = f"{'; '.join(parts)}: {names[links[start][0]]} would come before itself"
+    return f"{text} ({name})" if name else text, mentioned, links[start]
 
 
 def _common_name(links: Sequence[Link], reasons: Sequence[Reason], *, is_old: bool) -> str:

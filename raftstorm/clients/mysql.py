@@ -52,7 +52,7 @@ class MySQL(SQL):
             # These may give a row another primary key. A snapshot then rightly shows the old row beside the new one.
             "changed-key": Form(forms.change_key, SERIALIZABLE),
             "delete-insert": Form(forms.delete_and_insert, SERIALIZABLE),
-            "replace": Form(_replace, SERIALIZABLE),
+            "replace-into": Form(_replace, SERIALIZABLE),
         },
         when=at_level,
     )

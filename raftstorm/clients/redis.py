@@ -259,7 +259,8 @@ class Redis(Client):
         return f"{self.prefix}{{{key}}}"
 
     def standalone(self, requests: Sequence[str]) -> tuple[Standalone, dict[str, str]]:
-        keys = dict.fromkeys(word for each in requests for word in each.split() if word.startswith(f"{self.prefix}{{"))
+        pattern = re.escape(self.prefix) + r"\{.*\}"
+        keys = dict.fromkeys(word for each in requests for word in each.split() if re.fullmatch(pattern, word))
         code = _DRIVER.format(self.username or None)
         return Standalone([f"DEL {key}" for key in keys], program=code), {"PASSWORD": self.password}
 
@@ -293,6 +294,10 @@ class Redis(Client):
     def _members(self) -> dict[str, list[str]]:
         """Returns the fields of CLUSTER NODES by id: id, address, flags and primary, and slots from the ninth on."""
         return {line.split()[0]: line.split() for line in self.command("CLUSTER", "NODES").splitlines()}
+
+    def server_version(self) -> str | None:
+        info = self.info()
+        return next((info[key] for key in (f"{info.get('server_name')}_version", "redis_version") if key in info), None)
 
     def settings_warnings(self) -> Iterator[str]:
         def setting(name: str) -> str | None:

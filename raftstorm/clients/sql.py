@@ -268,6 +268,9 @@ class SQL(Client):
     def is_replica(self) -> bool:
         raise NotImplementedError
 
+    def server_version(self) -> str | None:
+        return next((str(text).partition(" on ")[0] for (text,) in self.ask("select version()")), None)
+
     def require(self, name: str) -> None:
         if name in self._missing:
             raise Unsupported(self._missing[name])

@@ -37,7 +37,8 @@ class Line(NamedTuple):
     request: Request
     name: str = ""
     """On its first request, what the anomaly calls the transaction."""
-    is_wrong: bool = False
+    wrong: str = ""
+    """What is wrong with its response."""
     is_setup: bool = False
     """True if it precedes all operations that overlap."""
     is_final: bool = False
@@ -51,17 +52,21 @@ def _transactions(anomaly: StoredAnomaly) -> dict[str, int | None]:
     return {str(node.get("name")): whole(node.get("operation")) for node in nodes}
 
 
-def wrong_reads(anomaly: StoredAnomaly) -> list[tuple[int | None, str | None]]:
-    """Returns the operation and the key of each read that misses a write. Outside a cycle, the last one conflicts."""
-    if edges := mappings(anomaly.details.get("edges")):
-        names = _transactions(anomaly)
-        return [(names.get(str(edge.get("from"))), edge.get("key")) for edge in edges if edge.get("type") == "rw"]
-    return [(max(anomaly.operations, default=None), anomaly.key)]
+def wrong_reads(anomaly: StoredAnomaly) -> list[tuple[int | None, str | None, str]]:
+    """Returns the operation, the key and the fault of each wrong read. Outside a cycle, the last one conflicts."""
+    if not (edges := mappings(anomaly.details.get("edges"))):
+        return [(max(anomaly.operations, default=None), anomaly.key, "wrong result")]
+    return [
+        (_transactions(anomaly).get(str(edge.get("from"))), edge.get("key"), f"misses the write of {edge.get('to')}")
+        for edge in edges
+        if edge.get("type") == "rw"
+    ]
 
 
-def _wrong_requests(event: EventWithRequests, key: str | None) -> Iterator[Request]:
+def _wrong_requests(event: EventWithRequests, key: str | None, is_cycle: bool) -> Iterator[Request]:
     if event.f == "txn":
         parts = [at for at, step in enumerate(event.value, start=1) if step[0] in READ_STEPS and step[1] == key]
+        parts = parts[:1] if is_cycle else parts  # a cycle goes through a transaction's first read of a key
     else:
         parts = [*range(1, event.requests[-1].part)] or [0] if event.read else []
     for part in parts:
@@ -84,10 +89,15 @@ def transcript(completions: Mapping[int, EventWithRequests], scripted: int, anom
         free = (name for (name, at), until in busy_until.items() if at == node and until < invoked)
         session = next(free, chr(ord("A") + len(busy_until)))
         busy_until[session, node] = event.index
-        wrong = [each for at, key in wrong_reads(anomaly) if at == invoked for each in _wrong_requests(event, key)]
+        reads = (read for read in wrong_reads(anomaly) if read[0] == invoked)
+        is_cycle = "edges" in anomaly.details
+        wrong = {each.time: text for _, key, text in reads for each in _wrong_requests(event, key, is_cycle)}
+        if len(wrong) > 1 and not is_cycle:
+            wrong = dict.fromkeys(wrong, "these results conflict")
         for before, request in zip([first, *event.requests], event.requests, strict=False):
             pause_s = round((request.time - (before.response_time or request.time)) / 1e9, 2)
-            line = Line(session, node, request, names.get(invoked, "") if request is first else "", request in wrong)
+            name = names.get(invoked, "") if request is first else ""
+            line = Line(session, node, request, name, wrong.get(request.time, ""))
             lines.append(line._replace(is_final=position >= scripted, pause_s=pause_s if pause_s > MIN_PAUSE_S else 0))
     if overlaps_ns:  # a session has then waited for its turn
         lines = [each._replace(pause_s=0, is_setup=each.request.time < overlaps_ns[0]) for each in lines]

@@ -102,6 +102,7 @@ def report_blocks(folder: RunFolder, failure: Failure, used_forms: tuple[str, ..
     system = mapping(evidence.run.get("system")).get("name") or evidence.options.get("system")
     circumstance = triggers.narrowest(triggers.circumstances_of(anomaly))
     cause = verdict.causes[0] if verdict.causes else Cause(rule="", text="", claims=())
+    circumstance = "" if circumstance == triggers.NO_FAULT else circumstance
     title = found.title + with_forms_text(failure.forms)
     has_stacks = any(folder.path.glob(f"nodes/*/{STACKS}"))
     stacks = f"The reporter has each server's threads and connections, in nodes/NAME/{STACKS}." if has_stacks else ""
@@ -218,7 +219,7 @@ def _script_steps(lines: Sequence[Line], evidence: Evidence) -> Iterator[str]:
     given, nodes = _standalone(evidence), {line.session: line.node for line in lines}
     ending = ";" if given.session else ""  # as the clients of SQL servers need
     setup = [line for line in lines if line.is_setup]
-    if any(line.is_wrong or line.session != "A" for line in setup):
+    if any(line.wrong or line.session != "A" for line in setup):
         setup = []
     if requests := [*given.setup, *(line.request.text for line in setup)]:
         names = [line.name for line in setup if line.name]
@@ -227,7 +228,8 @@ def _script_steps(lines: Sequence[Line], evidence: Evidence) -> Iterator[str]:
     if given.session:
         yield f"Open {plural(len(nodes), 'session')}, and begin each with:"
         yield fenced("\n".join(each + ending for each in given.session), "text")
-    yield "Send these requests from top to bottom. Each is followed by its response."
+    pace = "" if len(nodes) > 1 else ", and pause only where it says so"
+    yield f"Send these requests from top to bottom{pace}. Each is followed by its response."
     cells = [cell for line in lines[len(setup) :] for cell in _cells(line, lines, ending)]
     faults = [fault for fault in evidence.during(0, evidence.end_ns) if victims(fault)]
     for fault in faults:
@@ -249,7 +251,7 @@ def _cells(line: Line, lines: Sequence[Line], ending: str) -> Iterator[tuple[int
     before = [*filter(None, [line.name, line.pause_s and f"{line.pause_s * 1000:.0f} ms later"])]
     sent = "".join(f"{escape(str(each))}: " for each in before) + code_span(request.text + ending)
     response = "no response" if request.response is None else f"→ {code_span(request.response)}"
-    response += " **✗ wrong result**" if line.is_wrong else ""
+    response += f" **✗ {escape(line.wrong)}**" if line.wrong else ""
     if any(request.time < other.request.time < (request.response_time or 0) for other in lines):
         yield request.time, line.session, f"{sent} *waits*"
         yield request.response_time or 0, line.session, f"*returns* {response}"
@@ -305,7 +307,14 @@ def _expected(failure: Failure, verdict: StoredVerdict, evidence: Evidence) -> I
         promises = [result.details.get("promise") for result in verdict.checkers if result.checker == anomaly.checker]
         yield escape(f'The test\'s own check "{anomaly.checker}" finds nothing. {next(filter(None, promises), "")}')
         return
-    yield _EXPECTED[harm_of(failure)]
+    levels = [result.details.get("promised") for result in verdict.checkers if result.checker == anomaly.checker]
+    if "edges" in anomaly.details and any(levels):
+        yield escape(
+            f"At the isolation level {levels[0]}, these transactions cannot all commit with these results. One of them "
+            "must be aborted, or a read must return another value."
+        )
+    else:
+        yield _EXPECTED[harm_of(failure)]
     modes = sorted({op.invoke.read for op in evidence.operations_at(anomaly.operations) if op.invoke.read})
     assumption = f" The test takes these reads to be {join_and(modes)}." if modes else ""
     yield escape(f'The check that failed is "{anomaly.checker}".{assumption}')

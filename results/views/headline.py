@@ -93,6 +93,8 @@ def headline(verdict: StoredVerdict, position: int, causes: Sequence[Cause]) -> 
         return unexplained
     if cause.text == anomaly.text:  # the checker's own text already states the cause
         return replace(unexplained, events=cause.events, excerpt=cause.excerpt)
+    if cause.is_missing and "decisive" in anomaly.details:  # a cycle explains itself
+        return replace(unexplained, events=cause.events if position == cause.anomalies[0] else ())
     # All unexplained anomalies share one cause, which is worded for the first. The others get just its opening claim,
     # and only if that is about no particular event, as in "not known" or "This run is reduced to".
     if not cause.is_known and position != cause.anomalies[0]:

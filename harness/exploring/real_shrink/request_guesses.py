@@ -72,7 +72,7 @@ class Surroundings:
             updates = [self._invocation(op, None, self.keys, updates_only=True) for op in self._updates()]
             early = [each for each in updates if turns_of(each)[0] <= min(op.done_ns for op in self.own)]
             yield from (Script(tuple(self.faults), tuple(some)) for some in (early, updates))
-        readers = [op for op in self.own if op.invoked in dict(wrong_reads(self.anomaly))]
+        readers = [op for op in self.own if op.invoked in [read[0] for read in wrong_reads(self.anomaly)]]
         groups = [self._overlapping([op]) for op in readers] + [self._overlapping(self.own)]
         groups = [self.own, *([op for op in each if op.outcome is not EventType.FAIL] for each in groups), *groups]
         for share in (lambda: 0.0, lambda: 1.0, *[Random(0).random] * RANDOM_ORDERS):

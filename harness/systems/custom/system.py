@@ -120,6 +120,12 @@ class ClientSystem(BaseSystem):
         self._enter(world)
         self._errors.forms = chooser
 
+    async def version(self, world: World, node: Node, *, timeout_s: float) -> str | None:
+        if callable(getattr(self.client, "server_version", None)):
+            with suppress(Exception), closing(self.connect(world, node, timeout_s=timeout_s, session="")) as client:
+                return str(await client.call("server_version") or "")[:100] or None
+        return None
+
     async def before_final_reads(self, nodes: Sequence[Node]) -> None:
         await asyncio.gather(
             *(run_hook(self._errors, "before_final_reads", [node], self.startup_timeout_s) for node in nodes)

@@ -149,7 +149,8 @@ class _Case:
         """Returns the nodes that served it or that it names, each with the period in which it went wrong."""
         if self.operations:
             mentioned = self.shard.operations_at(listing(self.anomaly.details.get("also_told_of")))
-            return find_suspects(self.anomaly.kind, self.operations, self.shard, write, mentioned)
+            decisive = self.shard.operations_at(listing(self.anomaly.details.get("decisive")))  # of a cycle
+            return find_suspects(self.anomaly.kind, decisive or self.operations, self.shard, write, mentioned)
         return Suspects(dict.fromkeys(self.related.nodes, (0, self.related.end_ns)))
 
 
