@@ -30,7 +30,7 @@ class FormCoverage(msgspec.Struct):
 
     def gaps(self) -> Iterator[Gap]:
         for name, error in self.unsupported_workloads.items():
-            yield Gap("forms", f"The workload {name} was left out, because its plain form is {error.rstrip('.')}.")
+            yield Gap("forms", f"The workload {name} was left out, because its plain form is {error}.")
         for name, error in self.failing.items():
             yield Gap("forms", f"The form {name} was left out, because it kept failing before any fault: {error}.")
 

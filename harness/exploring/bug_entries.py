@@ -413,6 +413,8 @@ def _patterns(bug: Bug) -> list[str]:
     """Returns the narrowest patterns that cover a bug's schedule and every occurrence."""
     failures = [bug.schedule.failure] if bug.schedule else []
     forms = bug.failure.forms
+    if not bug.schedule:  # a pattern without the forms would hide the bugs of all others
+        forms = tuple(name for name in _used_forms(bug) if all(name in each.forms for each in bug.occurrences))
     failures += [replace(each.failure, forms=forms) if forms else each.group.primary for each in bug.occurrences]
     patterns = [narrowest_pattern(failure, _common_circumstance(bug, failure)) for failure in failures]
     return list(dict.fromkeys(patterns))

@@ -89,7 +89,7 @@ class FormTrials:
         kept = [workload for workload in plan.workloads if workload.name not in dropped]
         if not kept:
             name, error = dropped.popitem()
-            raise CannotRun(f"The workload {name} cannot run, because its plain form is {error.rstrip('.')}.")
+            raise CannotRun(f"The workload {name} cannot run, because its plain form is {error}.")
         experiment = msgspec.structs.replace(plan.experiment, workload=tuple(each.name for each in kept))
         return replace(plan, workloads=kept, experiment=experiment) if dropped else plan
 
@@ -139,7 +139,7 @@ class FormTrials:
                 error = await self._exercise(workload, send)
                 is_last = attempt >= ATTEMPTS and self._world.now() > until_ns
                 if error is None or error_code(error) == UNSUPPORTED or is_last:
-                    return error and mask(error, foreign=True)
+                    return error and mask(error, foreign=True).rstrip(".")
                 await self._world.sleep(RETRY_S)
         return None
 
