@@ -167,7 +167,10 @@ def sightings_by_failure(verdict: AnyVerdict) -> list[list[Sighting]]:
         rarities = [triggers.RARITY[each] for each in sighting.classes]
         return not sighting.failure.rule, sighting.obscurity, len(rarities), min(map(len, related)), rarities
 
-    return [
-        sorted((each for each in sightings if symptoms[sightings[each][0]] in group.symptoms), key=obscurity)
-        for group in failure_groups({}, stored)
-    ]
+    def of_group(group: FailureGroup) -> list[Sighting]:
+        """Other forms than those that the summary shows may have another bug, so they come last."""
+        shown = next((forms_of(each) for each in stored.anomalies if plain(each.text, 1200) == group.text), ())
+        own = (each for each in sightings if symptoms[sightings[each][0]] in group.symptoms)
+        return sorted(own, key=lambda each: (each.forms != shown, obscurity(each)))
+
+    return [*map(of_group, failure_groups({}, stored))]

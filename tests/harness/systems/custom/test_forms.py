@@ -10,6 +10,7 @@ import pytest
 import raftstorm
 from raftstorm.client import Client, Forms, ProgramClient, Refused, Unsupported, parameter
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
 from raftstorm.results.analysis.failure_signature import failure_groups
 from raftstorm.results.nightly.bug_report import report_blocks
@@ -108,6 +109,7 @@ def test_a_run_tries_each_form_and_shows_what_the_wrong_ones_sent(run):
     assert not re.search("missing|erring|swordfish", history)
     found = {(*each["details"]["forms"], each.get("expected")) for each in verdict["anomalies"] if each["key"]}
     assert found == {("drops", None), ("forgets", "forgets")}
+    assert main_failure(folder).forms == ("drops",)
     sent = "<drops> [masked password]"
     assert sent in history
     assert sent in summary(verdict, verbose=True, width=200)
