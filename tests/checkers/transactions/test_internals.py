@@ -246,12 +246,35 @@ def test_orders_of_versions_are_named_and_can_be_chosen() -> None:
     assert check_registers(stale, linearizable_keys=False).verdict is Verdict.VALID
 
 
+@pytest.mark.parametrize(
+    ("text", "name"),
+    [
+        ("0 0-3 rx ay1; 1 1-4 ry ax1", "write skew"),
+        ("0 0-3 ax1 ay1; 1 1-4 rx ry1", "read skew"),
+        ("0 0-3 ax1; 1 1-4 rx ax2; 2 5-6 rx1,2", "a lost update"),
+        ("0 0-9 ax1; 1 0-9 ay1; 2 0-9 rx1 ry; 3 0-9 rx ry1", "a long fork"),
+    ],
+)
+def test_a_cycle_has_its_common_name(text, name):
+    assert any(each.details["brief"].endswith(f"({name})") for each in check_lists(parse(text)).anomalies)
+
+
+def test_a_cycle_begins_with_the_missed_write_and_skips_chains():
+    chain = "0 0-1 ax1; 1 2-3 ax2; 2 4-5 ax3 ay1; 3 6-7 rx1,2,3; 4 201-202 rx ry1"
+    anomaly = next(each for each in check_lists(parse(chain), "serializable").anomalies if each.kind == "G-single")
+    assert anomaly.text.startswith(
+        "T4 read x as [], without the 1 that T1 appended, although T1 had committed 2.0 s before T4 began; "
+        "T1 precedes T3 on x, through 1 other transaction; "
+    )
+    assert "T2" not in anomaly.text
+
+
 def test_text_explains_every_edge() -> None:
     (anomaly,) = check_lists(parse("0 0-1 ax1; 1 2-3 rx")).anomalies
     assert anomaly.text == (
-        "T1 had returned at 0.010 s (event 1) before T2 was invoked at 0.020 s (event 2); T2 read x as [], without the "
-        "1 that T1 appended: T1 would come before itself. T1 (process 0, 0.000 s to 0.010 s: append x 1); T2 (process "
-        "1, 0.020 s to 0.030 s: r x [])"
+        "T2 read x as [], without the 1 that T1 appended; T1 had returned at 0.010 s (event 1) before T2 was invoked "
+        "at 0.020 s (event 2): T2 would come before itself (a stale read). T1 (process 0, 0.000 s to 0.010 s: append x "
+        "1); T2 (process 1, 0.020 s to 0.030 s: r x [])"
     )
     assert anomaly.operations == [0, 2]
     assert anomaly.key == "x"
