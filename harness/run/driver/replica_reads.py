@@ -12,11 +12,12 @@ from typing import Final
 
 import msgspec
 
-from raftstorm.checkers.cluster.responses import error_code
+from raftstorm.checkers.cluster.responses import CLIENT_BUG, error_code
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.promises import CONVERGENCE, NODE_RECOVERY, is_promised
 from raftstorm.checkers.replica_agreement import ReplicaReads, ReplicaValues
-from raftstorm.harness.plugins.client import NULL, READ_MODES, Invocation
+from raftstorm.harness import plugins
+from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invocation
 from raftstorm.harness.plugins.generator.base import NS
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import traits
@@ -26,6 +27,7 @@ from raftstorm.harness.run.driver.convergence import ROUND_PAUSE_S, convergent_m
 from raftstorm.harness.run.driver.recovery_wait import FINAL_CALL_TIMEOUT_S
 from raftstorm.harness.world import World
 from raftstorm.harness.world.sync import gather
+from raftstorm.results.storage.masking import mask
 
 MAX_STORED_KEYS: Final = 20
 MAX_ERRORS: Final = 3
@@ -49,16 +51,18 @@ async def compare_replicas(
     due = {str(read.key): (index, read) for index, own in reads.items() for read in own if read.read}
     if len(nodes) < 2 or not due:
         return None
-    began_ns, compared = world.now(), set[str]()
+    began_ns, compared, agreed = world.now(), set[str](), dict[str, ReplicaValues]()
     while True:
         waited_s = (world.now() - began_ns) / NS
         values, errors = await _read_round(plan, world, nodes, due)
         compared.update(key for key in due if len(values[key].by_node) > 1)
         differing = [key for key in due if len(values[key].groups()) > 1]
+        # Replicas that have never received anything would agree on an empty result too.
+        with_data = (key for key in due if sum(map(bool, values[key].by_node.values())) > 1)
+        agreed = next(({key: values[key]} for key in with_data if len(values[key].groups()) == 1), agreed)
         if waited_s >= limit_s or not (differing or errors):
             examples = {key: values[key] for key in differing[:MAX_STORED_KEYS]}
-            agreed = [(key, values[key]) for key in due if len(values[key].by_node) > 1 and key not in differing]
-            return ReplicaReads(len(compared), len(differing), examples, errors, waited_s, limit_s, dict(agreed[:1]))
+            return ReplicaReads(len(compared), len(differing), examples, errors, waited_s, limit_s, agreed)
         if not errors:
             due = {key: due[key] for key in differing}
         await world.sleep(ROUND_PAUSE_S)
@@ -87,11 +91,14 @@ async def _read(
     errors = []
     try:
         for key, (index, read) in due.items():
-            result = await clients[index].invoke(msgspec.structs.replace(read, read=mode, node=node.name))
+            try:
+                result = await clients[index].invoke(msgspec.structs.replace(read, read=mode, node=node.name))
+            except Exception as error:  # the client is the user's, and no earlier read may have used this mode
+                result = Completion(type=EventType.FAIL, error=f"{CLIENT_BUG}: {plugins.describe(error)}")
             if result.type is EventType.OK:
                 values[key].by_node[node.name] = None if result.value is NULL else result.value
             elif error_code(result.error) != NOT_LEADER and not result.refused:
-                errors.append(result.error or "failed")
+                errors.append(mask(result.error or "failed", foreign=True))
             if len(errors) >= MAX_ERRORS:
                 break
     finally:

@@ -174,6 +174,27 @@ def test_replicas_are_compared_beside_linearizable_reads(run, stale_reads, exemp
     assert all("n3 returned null" in anomaly["text"] for anomaly in verdict["anomalies"])
 
 
+@pytest.mark.processes
+@pytest.mark.parametrize(("has_bug", "reason"), [(False, "no two nodes"), (True, "could not be read: exception: Type")])
+def test_replicas_that_show_no_data_are_no_witness(run, has_bug, reason):
+    data = {}
+
+    class Replicated(Client):
+        read_modes, convergence_timeout_s = ("linearizable", "stale"), 0.2
+
+        def read(self, key, mode):
+            if mode == "stale":
+                return int(None) if has_bug else None
+            return data.get(key)
+
+        def write(self, key, value):
+            data[key] = value
+
+    promises = {each["name"]: each for each in run(Replicated, nodes=2).verdict()["promises"]}
+    assert (promises["register"]["outcome"], promises["convergence"]["outcome"]) == ("held", "not checked")
+    assert reason in promises["convergence"]["reason"]
+
+
 PROGRAM = """
 import json, sys
 data = {}
