@@ -1,5 +1,6 @@
 """Everything needed to write a client for your own system. See `raftstorm docs test-your-system`."""
 
+from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis.method_fault import fault
 from raftstorm.harness.plugins.declarations import parameter
 from raftstorm.harness.plugins.forms import Forms, Unsupported
@@ -14,6 +15,7 @@ from raftstorm.results.analysis.transcript import Standalone
 from raftstorm.workloads.custom import check, operation
 
 __all__ = [
+    "BadInput",
     "Client",
     "ClientSystem",
     "CommandFailed",

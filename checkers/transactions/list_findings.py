@@ -213,7 +213,7 @@ def _internal_anomalies(lists: Lists) -> list[AnomalyCount]:
             read, expected = contradiction
             _, key, result = steps[read]
             shown = fmt.read_result(result or [])
-            text = f"T1 read {fmt.name(key)} as {shown}, after its own steps had made it {expected}"
+            text = f"T1 read {fmt.name(key)} as {shown}, but by its earlier reads and appends it was {expected}"
             internal.append(Example(text, [txn], key))
         if early := future_read(steps):
             read, append = early

@@ -16,6 +16,7 @@ from typing import Any, ClassVar, Final
 from zlib import crc32
 
 from raftstorm.client import (
+    BadInput,
     Client,
     Definite,
     Forms,
@@ -239,15 +240,17 @@ class SQL(Client):
 
     def setup_cluster(self) -> None:
         if not re.fullmatch(r"[a-z_][a-z0-9_]{,62}", self.schema):
-            raise ValueError(f"the parameter schema takes a lower-case name, not {self.schema!r}")
+            raise BadInput(f"The parameter schema takes a lower-case name, not {self.schema!r}.")
         deadline_s = time.monotonic() + DENIAL_S
         while True:
             try:
                 return self._create_schema()
             except Denied as error:
                 if time.monotonic() > deadline_s:
-                    needs = f"for a user who may create the schema {self.schema} and its tables"
-                    raise ValueError(f"{error}. Pass --param user=NAME --param password=TEXT {needs}") from None
+                    raise BadInput(
+                        f"{self.node.name} denied access ({error}): pass --param user=NAME --param password=TEXT for a "
+                        f"user who may create the schema {self.schema} and its tables."
+                    ) from None
                 time.sleep(1)
 
     def _create_schema(self) -> None:

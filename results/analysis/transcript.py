@@ -52,7 +52,7 @@ def _transactions(anomaly: StoredAnomaly) -> dict[str, int | None]:
     return {str(node.get("name")): whole(node.get("operation")) for node in nodes}
 
 
-def wrong_reads(anomaly: StoredAnomaly) -> list[tuple[int | None, str | None, str]]:
+def wrong_reads(anomaly: StoredAnomaly) -> list[tuple[int | None, object, str]]:
     """Returns the operation, the key and the fault of each wrong read. Outside a cycle, the last one conflicts."""
     if not (edges := mappings(anomaly.details.get("edges"))):
         return [(max(anomaly.operations, default=None), anomaly.key, "wrong result")]
@@ -63,7 +63,7 @@ def wrong_reads(anomaly: StoredAnomaly) -> list[tuple[int | None, str | None, st
     ]
 
 
-def _wrong_requests(event: EventWithRequests, key: str | None, is_cycle: bool) -> Iterator[Request]:
+def _wrong_requests(event: EventWithRequests, key: object, is_cycle: bool) -> Iterator[Request]:
     if event.f == "txn":
         parts = [at for at, step in enumerate(event.value, start=1) if step[0] in READ_STEPS and step[1] == key]
         parts = parts[:1] if is_cycle else parts  # a cycle goes through a transaction's first read of a key

@@ -308,10 +308,10 @@ def _expected(failure: Failure, verdict: StoredVerdict, evidence: Evidence) -> I
         yield escape(f'The test\'s own check "{anomaly.checker}" finds nothing. {next(filter(None, promises), "")}')
         return
     levels = [result.details.get("promised") for result in verdict.checkers if result.checker == anomaly.checker]
-    if "edges" in anomaly.details and any(levels):
+    if anomaly.details.get("nodes") and any(levels):
         yield escape(
-            f"At the isolation level {levels[0]}, these transactions cannot all commit with these results. One of them "
-            "must be aborted, or a read must return another value."
+            f"At the isolation level {levels[0]}, committed transactions cannot have all these results. The server "
+            "must abort a transaction, or a read must return another value."
         )
     else:
         yield _EXPECTED[harm_of(failure)]

@@ -74,7 +74,7 @@ class Surroundings:
             yield from (Script(tuple(self.faults), tuple(some)) for some in (early, updates))
         readers = [op for op in self.own if op.invoked in [read[0] for read in wrong_reads(self.anomaly)]]
         groups = [self._overlapping([op]) for op in readers] + [self._overlapping(self.own)]
-        groups = [self.own, *([op for op in each if op.outcome is not EventType.FAIL] for each in groups), *groups]
+        groups = [[*self.own], *([op for op in each if op.outcome is not EventType.FAIL] for each in groups), *groups]
         for share in (lambda: 0.0, lambda: 1.0, *[Random(0).random] * RANDOM_ORDERS):
             yield from (self._script(group, _at(share)) for group in groups)
         yield from (self._script(group, _at(lambda: 0), whole=True) for group in groups)

@@ -28,7 +28,7 @@ from raftstorm.harness.exploring.real_shrink.request_guesses import Surroundings
 from raftstorm.harness.exploring.real_shrink.request_search import RequestReducer, forms_in
 from raftstorm.harness.exploring.real_shrink.standalone import FAULT_PROMPT, SHOWN, write_program
 from raftstorm.harness.nemesis.commands import Stop
-from raftstorm.harness.nemesis.nemesis import Nemesis
+from raftstorm.harness.nemesis.nemesis import Nemesis, leader_of
 from raftstorm.harness.nemesis.process import KILL
 from raftstorm.harness.nemesis.schedule import play_schedule
 from raftstorm.harness.plugins import generator as gen
@@ -137,7 +137,7 @@ class _Cluster:
             await asyncio.sleep(REFRESH_S)
 
     def _leader(self) -> str | None:
-        return leader if (leader := self._monitor.leader()) in self._nodes else None
+        return leader if (leader := leader_of(self._monitor.view())) in self._nodes else None
 
     async def play(self, script: Script, blocked_s: float) -> list[Line]:
         """Returns what was sent, or nothing if the checkers do not find the anomaly."""
@@ -180,6 +180,7 @@ class _Cluster:
         if not hasattr(system.client, "standalone"):
             return Standalone()
         nodes = [self._nodes.get(name) for name in dict.fromkeys(line.node for line in lines)]
+        given: Standalone
         with closing(system.connect(self._world, nodes[0], timeout_s=CALL_TIMEOUT_S, session="standalone")) as client:
             given, environment = await client.call("standalone", [line.request.text for line in lines])
         program = write_program(given, lines, script)

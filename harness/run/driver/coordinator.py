@@ -34,7 +34,7 @@ from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError, HealFailed, PluginError, StartFailed
 from raftstorm.harness.nemesis.by_role import by_role
 from raftstorm.harness.nemesis.commands import Begin, Command, End, Load, Stop
-from raftstorm.harness.nemesis.nemesis import HEAL_DEADLINE_S, Nemesis
+from raftstorm.harness.nemesis.nemesis import HEAL_DEADLINE_S, Nemesis, leader_of
 from raftstorm.harness.nemesis.schedule import ScheduledCommand, generate_schedule, play_schedule, splice_schedules
 from raftstorm.harness.plugins.fault import FaultKind, any_declares
 from raftstorm.harness.plugins.generator import Generator
@@ -416,7 +416,7 @@ class Coordinator:
 
     def _operations(self) -> Generator:
         def leader() -> str | None:
-            return name if (name := self._monitor.leader()) in self._plan.topology.client_nodes else None
+            return name if (name := leader_of(self._monitor.view())) in self._plan.topology.client_nodes else None
 
         return self._workload_mix.main(self._world.now(), leader)
 

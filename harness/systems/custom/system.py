@@ -34,6 +34,7 @@ from raftstorm.harness.systems.custom.status import PROBE_TIMEOUT_S, StatusPolle
 from raftstorm.harness.systems.request_guard import NO_HELLO
 from raftstorm.harness.world import World
 from raftstorm.old_names import adapt
+from raftstorm.results.storage.masking import mask
 
 CLOSE_TIMEOUT_S: Final = 1.0
 PID_POLL_INTERVAL_S: Final = 0.5
@@ -227,6 +228,8 @@ async def run_hook(errors: ClientErrors, hook: str, nodes: Sequence[Node], timeo
                         await session.call_hook(hook, timeout_s)
                     return
                 except (Definite, Indefinite) as error:
+                    if isinstance(error.__cause__, BadInput):
+                        raise BadInput(mask(str(error.__cause__), foreign=True)) from None
                     problem = (
                         "connect() timed out" if str(error) == NO_HELLO else errors.describe(error.__cause__ or error)
                     )
