@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import shlex
 import shutil
 from collections.abc import Iterator, Mapping
-from itertools import count
+from itertools import chain, count
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -34,6 +35,7 @@ from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan
 from raftstorm.harness.exploring.trial import findings_in
+from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.run.checking.stored_run import check_run, parse_options
 from raftstorm.harness.run.config.experiment import BOOKKEEPING_OPTIONS, OPTIONS, run_command
 from raftstorm.harness.run.config.loading import read_schedule
@@ -41,7 +43,7 @@ from raftstorm.harness.run.config.plan import Plan, create_plan
 from raftstorm.harness.schedules import Script, write_script
 from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.failure_signature import failure_title
-from raftstorm.results.analysis.same_failure import Sighting
+from raftstorm.results.analysis.same_failure import Sighting, sightings_in
 from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import PROGRAM
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
@@ -215,7 +217,7 @@ def shrink_real(
     source: RunFolder, replay: Plan, results: Path, name: str | None, minutes: float, as_json: bool, jobs: int | None
 ) -> None:
     """Shrinks `source`, a run on real nodes that `replay` repeats, into a new run."""
-    failure = main_failure(source)
+    failure = main_failure(source, [*chain(*select_forms(replay.system, replay.experiment.forms).values())])
     recording = read_recording(source, replay, failure)
     recorded_script = Script(tuple(fault.by_name for fault in recording.faults))
     before = Schedule(recorded_script, round(recording.length_s, 1), recording.final_restart)
@@ -264,12 +266,20 @@ def shrink_real(
         folder.discard()
         _exit_not_reproduced(source, f"was not shrunk: {shrinker.attempts}", shrinker.caveat, as_json)
     shutil.rmtree(folder.path / TRIALS, ignore_errors=True)
+    _mention_other_forms(source, shrunk, as_json)
     echo("\n".join(_real_summary(before, shrunk, shrinker, folder, replay)), err=as_json)
     if as_json:
         kept = [{"id": other.failure.id, "failure": other.title, "run": str(path)} for other, path in others.items()]
         echo_json(
             _real_json(source, before, shrunk, shrinker, folder=folder, verdict=verdict) | {"other_failures": kept}
         )
+
+
+def _mention_other_forms(source: RunFolder, shrunk: Shrunk, as_json: bool) -> None:
+    used = (each.forms for each in sightings_in(source.verdict() or {}))
+    if other := next((forms for forms in used if forms and not {*shrunk.needed_forms} <= {*forms}), None):
+        command = f"{replay_command(source.path, command='shrink')} --forms {shlex.quote(','.join(other))}"
+        echo(f"An anomaly with {describe_forms(other)} may be another bug:\n  {command}", err=as_json)
 
 
 def _keep_other_failures(shrinker: RealShrinker, folder: RunFolder) -> dict[Sighting, Path]:

@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from typing import Final, NamedTuple
 
 from raftstorm.checkers.cluster.roles import Has, describe_roles
+from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.exploring.real_search.items import count_situations, listed_events, without_unsynced
 from raftstorm.harness.exploring.real_search.log_events import LOG, STATUS_EVENTS, crash_point_in
@@ -242,5 +243,8 @@ def _untried(outcomes: Sequence[Outcome], space: SearchSpace) -> Iterator[str]:
     if untried := [name for name in space.workloads if name not in tried]:
         yield f"these workloads were not tried: {', '.join(untried)}. Resume the search, or name them with --workload."
     effective = {kind for outcome in outcomes for kind in outcome.faults}
-    if missed := [name for name in space.kinds if name not in effective]:
+    impossible = (each for outcome in outcomes if outcome.reach for each in outcome.reach.impossible)
+    if unsupported := {each.kind for each in impossible if each.obstacle is Obstacle.UNSUPPORTED} - effective:
+        yield f"the system does not support these faults: {', '.join(sorted(unsupported))}."
+    if missed := [name for name in space.kinds if name not in effective | unsupported]:
         yield f"these faults never took effect: {', '.join(missed)}. Resume the search, or name them with --nemesis."

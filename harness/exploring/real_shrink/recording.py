@@ -182,17 +182,23 @@ class Recording:
                 yield _EpisodeFault(position, schedule_id=fault.note)
 
 
-def main_failure(folder: RunFolder) -> Sighting:
-    """Returns the clearest example of the first failure in a run's summary that is not vague. Raises BadInput."""
+def main_failure(folder: RunFolder, forms: Sequence[str] = ()) -> Sighting:
+    """Returns the clearest example of the first failure in a run's summary that is not vague. Raises BadInput.
+
+    It prefers one that used no other forms than these."""
+
+    def is_left_out(sighting: Sighting) -> bool:
+        return bool(forms) and not {*sighting.forms} <= {*forms}
+
     verdict = decode_verdict(folder.verdict())
     if not verdict.verdict:
         raise BadInput(f"{folder.name} has no verdict: `raftstorm check` must find a failure before it can be shrunk.")
-    failures = [sightings[0] for sightings in sightings_by_failure(verdict)]
+    failures = [min(sightings, key=is_left_out) for sightings in sightings_by_failure(verdict)]
     if verdict.verdict != Verdict.INVALID or not failures:
         raise BadInput(f"Only an invalid run can be shrunk, and {folder.name} is {plain(verdict.verdict, 20)}.")
     if baseline := stored_baseline(folder.run(), "run.json"):  # it has been shrunk before
         return baseline.sighting
-    return min(failures, key=lambda each: (bool(each.failure.pattern), each.is_vague))
+    return min(failures, key=lambda each: (is_left_out(each), bool(each.failure.pattern), each.is_vague))
 
 
 def read_recording(folder: RunFolder, replay: Plan, target: Sighting) -> Recording:
