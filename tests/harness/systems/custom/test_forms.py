@@ -110,6 +110,7 @@ def test_a_run_tries_each_form_and_shows_what_the_wrong_ones_sent(run):
     found = {(*each["details"]["forms"], each.get("expected")) for each in verdict["anomalies"] if each["key"]}
     assert found == {("drops", None), ("forgets", "forgets")}
     assert main_failure(folder).forms == ("drops",)
+    assert main_failure(folder, ["forgets"]).forms == ("forgets",)
     sent = "<drops> [masked password]"
     assert sent in history
     assert sent in summary(verdict, verbose=True, width=200)
