@@ -99,7 +99,7 @@ def _common_name(links: Sequence[Link], reasons: Sequence[Reason], *, is_old: bo
     types, has_one_key = [NAMES[relation] for *_, relation in links], len({each.key for each in reasons}) == 1
     if is_old:
         return "a stale read"
-    if types.count("rw") == 1:
+    if types.count("rw") == 1 and all(each.key for each in reasons):
         into_reader = types[types.index("rw") - 1]
         if into_reader == "wr":
             return "a non-repeatable read" if has_one_key else "read skew"

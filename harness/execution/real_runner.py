@@ -68,7 +68,7 @@ from raftstorm.harness.run.driver.form_trials import FormTrials
 from raftstorm.harness.run.driver.readiness import wait_leader
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
-from raftstorm.harness.run.driver.turns import has_turns
+from raftstorm.harness.run.driver.turns import has_turns, require_playable
 from raftstorm.harness.run.progress import REFRESH_S, Display, Progress
 from raftstorm.harness.run.provenance import describe_run, with_images
 from raftstorm.harness.run.scheduling_delay import measure_delay
@@ -407,6 +407,8 @@ class Runner:
             self._plan = await self._forms.find_supported(cluster.nodes, startup_timeout_s(self._system))
             self._system.use_forms(world, self._forms.chooser)
             if self._plan.script and has_turns(self._plan.script.operations):
+                threads = self._plan.experiment.processes * len(self._plan.workloads)
+                require_playable(self._plan.script, self._forms.chooser, threads)
                 self._forms.chooser.is_plain = True
                 self._run_file.save(operations_in_turn=len(self._plan.script.operations))
             self._save_forms()

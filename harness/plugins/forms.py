@@ -178,6 +178,7 @@ class Call:
     number: int = 0
     pins: Pins | None = None
     invocation: Invocation | None = None
+    takes_turns: bool = True
     part: int = 0
     families: dict[str, None] = field(default_factory=dict)
     forms: dict[str, None] = field(default_factory=dict)
@@ -190,7 +191,7 @@ class Call:
 
     def add_request(self, text: str) -> Request:
         """In a script, this waits for the request's turn. One that has no turn follows its predecessor at once."""
-        if self.invocation and self.invocation.wait_for_turn:
+        if self.takes_turns and self.invocation and self.invocation.wait_for_turn:
             sent = sum(each.part == self.part for each in self.requests)
             self.invocation.wait_for_turn(next(iter(self._scripted().turns[sent:]), 0))
         self.requests.append(Request(self.chooser.now(), text, part=self.part, forms=self._unsent_forms))

@@ -12,7 +12,7 @@ from pymysql.constants import CLIENT
 
 from raftstorm.client import Forms, NotLeader, Refused, Status, Unsupported
 from raftstorm.clients import sql_forms as forms
-from raftstorm.clients.sql import SQL, Denied, at_level
+from raftstorm.clients.sql import SQL, Denied, LockTimeout, at_level
 from raftstorm.clients.sql_forms import (
     INSERT,
     REPEATABLE_READ,
@@ -29,6 +29,9 @@ from raftstorm.clients.sql_settings import mysql_limits
 __all__ = ["Form", "MySQL", "Table"]
 
 _CONNECT: Final = """from pymysql import Connection, Error, constants  # pip install 'PyMySQL[rsa]'
+
+def is_conflict(error):
+    return error.args[0] in (1020, 1062, 1205, 1213, 3101, 9007)
 
 def connect(host, port):
     login = dict(user={!r}, password=os.getenv("PASSWORD", ""))
@@ -66,6 +69,7 @@ class MySQL(SQL):
     errors: ClassVar[Mapping[Any, type[Exception]]] = {
         # A deadlock, a row or a table that has changed since the snapshot, and conflicts in Group Replication and TiDB
         **dict.fromkeys((1213, 1020, 1412, 3101, 9007), Refused),
+        1205: LockTimeout,
         1062: Duplicate,
         **dict.fromkeys((1290, 1792, 1836), NotLeader),  # read-only
         **dict.fromkeys((1044, 1045, 1130, 1142, 1227, 1698), Denied),

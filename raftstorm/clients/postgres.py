@@ -12,7 +12,7 @@ import psycopg
 
 from raftstorm.client import Definite, Forms, Indefinite, NotLeader, Refused, Status, Unsupported, parameter
 from raftstorm.clients import sql_forms as forms
-from raftstorm.clients.sql import SQL, Denied, at_level
+from raftstorm.clients.sql import SQL, Denied, LockTimeout, at_level
 from raftstorm.clients.sql_forms import INSERT, REPEATABLE_READ, SELECT, Duplicate, Form, Reply, Table
 from raftstorm.clients.sql_settings import postgres_limits
 
@@ -26,6 +26,9 @@ _MERGE: Final = (
 )
 _PARTITION: Final = "create table if not exists part{0} partition of parts for values with (modulus 2, remainder {0})"
 _CONNECT: Final = """from psycopg import Connection, Error  # pip install 'psycopg[binary]'
+
+def is_conflict(error):
+    return error.sqlstate in ("40001", "40P01", "23505", "25P02")
 
 def connect(host, port):
     login = dict(user={!r}, dbname={!r}, password=os.getenv("PASSWORD"))
@@ -87,6 +90,7 @@ class Postgres(SQL):
     driver_error = psycopg.Error
     errors: ClassVar[Mapping[Any, type[Exception]]] = {
         **dict.fromkeys(("40001", "40P01"), Refused),  # serialization failure, deadlock
+        "55P03": LockTimeout,
         "23505": Duplicate,
         "40003": Indefinite,  # statement completion unknown
         "25006": NotLeader,  # read-only transaction

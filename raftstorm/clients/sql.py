@@ -44,11 +44,17 @@ def send(connection, statement):
     try:
         cursor.execute(statement)
     except Error as error:
+        if not is_conflict(error):
+            raise
         return error
     if cursor.description:
         return " ".join(repr(str(row[0]).strip()) for row in cursor if row[0] is not None) or "no row"
     return f"{cursor.rowcount} changed" if cursor.rowcount > 0 else "ok"
 """
+
+
+class LockTimeout(Definite):
+    """Unlike a conflict, this may be the sign of a server that is stuck."""
 
 
 class Denied(Definite):
@@ -100,7 +106,7 @@ class SQL(Client):
     drop_schema: ClassVar[str]
 
     def driver_code(self) -> tuple[str, str]:
-        """Returns Python code that defines `connect(host, port)` and `Error`, and the password that it needs."""
+        """Returns Python code that defines `connect`, `Error` and `is_conflict`, and the password that it needs."""
         raise NotImplementedError
 
     def open_connection(self, **options: Any) -> Any:
@@ -167,6 +173,8 @@ class SQL(Client):
 
     def ask(self, statement: str) -> Sequence[Sequence[Any]]:
         """Returns the rows of a statement, or none if this server or this user cannot run it."""
+        if self._cursor is None:
+            self.connect()
         try:
             return self.query(statement).rows
         except (Unsupported, Denied):
@@ -393,7 +401,7 @@ class SQL(Client):
             self.start_session()
             self.ask(self.lock_timeout)
             for statement in dict.fromkeys(statements):
-                with suppress(Refused):
+                with suppress(Refused, LockTimeout):
                     self.query(statement)
                     done.append(statement)
         except (Definite, Unsupported):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
 from typing import Final, NamedTuple
 
 import msgspec
@@ -29,6 +30,12 @@ class Standalone(msgspec.Struct, frozen=True):
     session: Sequence[str] = ()
     """The requests with which each connection begins."""
     program: str = ""
+
+
+def standalone_of(run: Mapping[str, object]) -> Standalone | None:
+    with suppress(msgspec.ValidationError):
+        return msgspec.convert(run.get(STANDALONE), Standalone)
+    return None
 
 
 class Line(NamedTuple):
@@ -101,7 +108,10 @@ def transcript(completions: Mapping[int, EventWithRequests], scripted: int, anom
             lines.append(line._replace(is_final=position >= scripted, pause_s=pause_s if pause_s > MIN_PAUSE_S else 0))
     if overlaps_ns:  # a session has then waited for its turn
         lines = [each._replace(pause_s=0, is_setup=each.request.time < overlaps_ns[0]) for each in lines]
-    return sorted(lines, key=lambda line: line.request.time)
+    lines.sort(key=lambda line: line.request.time)
+    if lines and not any(line.wrong for line in lines):  # no read is to blame
+        lines[-1] = lines[-1]._replace(wrong="with this, the results conflict")
+    return lines
 
 
 def stored_transcript(folder: RunFolder, anomaly: StoredAnomaly) -> list[Line]:

@@ -10,13 +10,11 @@ from __future__ import annotations
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
 from datetime import UTC, datetime
 from itertools import groupby
 from pathlib import Path
 from typing import Any, Final
 
-import msgspec
 from msgspec.structs import replace
 
 from raftstorm.checkers.cluster.fault_intervals import PRECISE_NS
@@ -36,7 +34,14 @@ from raftstorm.results.analysis.cause.log_excerpt import log_excerpt
 from raftstorm.results.analysis.cause.verdict_json import find_causes
 from raftstorm.results.analysis.failure_signature import Failure, Harm, examples_of, harm_of
 from raftstorm.results.analysis.sent_requests import describe_forms, forms_of, request_lines, with_forms_text
-from raftstorm.results.analysis.transcript import IN_TURN, PROGRAM, STANDALONE, Line, Standalone, stored_transcript
+from raftstorm.results.analysis.transcript import (
+    IN_TURN,
+    PROGRAM,
+    Line,
+    Standalone,
+    standalone_of,
+    stored_transcript,
+)
 from raftstorm.results.model.fault_intervals import Fault
 from raftstorm.results.model.logs.files import unchecked_logs
 from raftstorm.results.nightly.artifacts import REPRODUCER, portable_path
@@ -208,15 +213,9 @@ def _steps(anomaly: StoredAnomaly, evidence: Evidence) -> Iterator[str]:
         yield _POWER_FAILURE
 
 
-def _standalone(evidence: Evidence) -> Standalone:
-    with suppress(msgspec.ValidationError):
-        return msgspec.convert(evidence.run.get(STANDALONE), Standalone)
-    return Standalone()
-
-
 def _script_steps(lines: Sequence[Line], evidence: Evidence) -> Iterator[str]:
     """Yields the set-up, and a table with a column for each session."""
-    given, nodes = _standalone(evidence), {line.session: line.node for line in lines}
+    given, nodes = standalone_of(evidence.run) or Standalone(), {line.session: line.node for line in lines}
     ending = ";" if given.session else ""  # as the clients of SQL servers need
     setup = [line for line in lines if line.is_setup]
     if any(line.wrong or line.session != "A" for line in setup):
@@ -380,7 +379,7 @@ def _reproduction(folder: RunFolder, evidence: Evidence) -> Iterator[str]:
     reproducer = folder.text_of(REPRODUCER)
     if not reproducer:
         return
-    if 0 < len(program := _standalone(evidence).program) < MAX_SECTION_CHARACTERS:
+    if 0 < len(program := (standalone_of(evidence.run) or Standalone()).program) < MAX_SECTION_CHARACTERS:
         yield "This program needs only the driver. It exits with 1 if the bug shows, as it did in every check."
         yield from (f"<details><summary>{PROGRAM}</summary>", fenced(program.strip(), "python"), "</details>")
     # Earlier releases stored the rate only as the end of this sentence.

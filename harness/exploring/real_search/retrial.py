@@ -41,6 +41,7 @@ from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.transcript import Standalone, standalone_of
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options
@@ -143,17 +144,25 @@ class Retrial:
                         journal.append(outcome)
                 if trial.reproductions:
                     short = msgspec.structs.replace(short, failed=short.failed + 1, runs=short.runs + passed + 1)
-                    self._keep(trial, short, baseline.best_of if baseline else 1)
+                    self._keep(trial, short, baseline.best_of if baseline else 1, standalone_of(folder.run()))
+                    return passed
+                if outcome.error:  # today's options may rule out a form that it needs
                     return passed
                 passed += not outcome.reasons
             rmtree(path, ignore_errors=True)
         return passed
 
-    def _keep(self, trial: FinishedTrial, short: ShortSchedule, best_of: int) -> None:
+    def _keep(self, trial: FinishedTrial, short: ShortSchedule, best_of: int, standalone: Standalone | None) -> None:
         """Records a reproducer that still fails as a reduction, so that the search spends no time on it again."""
         rate = Rate(short.failed, short.runs)
         keep_as_test(
-            RunFolder(trial.path), trial, Target(short.target), rate, best_of=best_of, forms=short.failure.forms
+            RunFolder(trial.path),
+            trial,
+            Target(short.target),
+            rate,
+            best_of=best_of,
+            forms=short.failure.forms,
+            standalone=standalone,
         )
         run = str(trial.path.relative_to(self.store.folder))
         with self.store.reductions as journal:

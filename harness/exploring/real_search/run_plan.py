@@ -147,13 +147,14 @@ class NextRun:
         return options
 
     def _is_contention_due(self, context: RunContext) -> bool:
-        """They get half of the time on one node, where no fault can make replicas differ, and otherwise a third."""
+        """On one node, where no replicas can differ, they get the first run and half of the time. Otherwise a third."""
         if not self.space.transactional_workloads:
             return False
         seconds = [(run.choices, run.wall_s) for run in self.finished]
         seconds += [(trial.choices, trial.choices.get("time-limit", 0) + self.overhead_s) for trial in self.running]
         spent_s = sum(each for choices, each in seconds if is_contention(choices))
-        return spent_s * (2 if len(context.replicas) == 1 else 3) < sum(each for _, each in seconds)
+        total_s = sum(each for _, each in seconds)
+        return 2 * spent_s <= total_s if len(context.replicas) == 1 else 3 * spent_s < total_s
 
     def _contention_run(self, seed: int, choices: Mapping[str, Any], rng: Random) -> RealTrial:
         earlier = [*(run.choices for run in self.finished), *(trial.choices for trial in self.running)]
@@ -164,9 +165,8 @@ class NextRun:
         # Lists show the most, so the first workload gets two runs of three.
         own |= {"workload": [rng.choice(workloads) if turn % 3 == 2 else workloads[0]], "nemesis": [NONE]}
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=seed)
-        return RealTrial(
-            experiment, self.space.options, self.number, own | self._forms({}, self.avoided, rng, turn), Script()
-        )
+        own |= self._forms({}, self.avoided, rng, turn)
+        return RealTrial(experiment, self.space.options, self.number, own, Script(), is_first=not earlier)
 
     def is_surveying(self) -> bool:
         """Returns True until the survey is complete, or the runs fail before they can play an episode."""

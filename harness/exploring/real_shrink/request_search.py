@@ -25,10 +25,6 @@ BLOCKED_S: Final = (0.04, 0.12)
 """A script must fail with each of these limits. With the first alone, a slow response could pass for a blocked one."""
 
 
-def forms_in(script: Script) -> list[str]:
-    return sorted({name for each in script.operations for part in each.parts for name in part.forms})
-
-
 class RequestReducer:
     def __init__(self, fails: Callable[[Script, float], bool]) -> None:
         self._fails = fails

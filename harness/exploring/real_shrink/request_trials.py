@@ -25,7 +25,7 @@ from raftstorm.harness.execution.deploy import Deployment, deploy_cluster
 from raftstorm.harness.execution.exit_watcher import ExitWatcher
 from raftstorm.harness.execution.startup import complete_startup, startup_timeout_s, wait_whole
 from raftstorm.harness.exploring.real_shrink.request_guesses import Surroundings, lay_out
-from raftstorm.harness.exploring.real_shrink.request_search import RequestReducer, forms_in
+from raftstorm.harness.exploring.real_shrink.request_search import RequestReducer
 from raftstorm.harness.exploring.real_shrink.standalone import FAULT_PROMPT, SHOWN, write_program
 from raftstorm.harness.nemesis.commands import Stop
 from raftstorm.harness.nemesis.nemesis import Nemesis, leader_of
@@ -41,9 +41,10 @@ from raftstorm.harness.run.config.stated_promises import unawaited_nodes
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
-from raftstorm.harness.run.driver.turns import BLOCKED_S, InTurn
+from raftstorm.harness.run.driver.turns import BLOCKED_S, InTurn, forms_in
 from raftstorm.harness.run.progress import REFRESH_S, Progress
 from raftstorm.harness.schedules import Script
+from raftstorm.harness.systems.custom.session import error_text
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.harness.world.sync import Queue
 from raftstorm.results.analysis.transcript import Line, Standalone, transcript
@@ -93,7 +94,11 @@ def reduce_requests(
                 needs = "other faults, or a race" if anomalies[0].faults else "a race"
                 return f"it did not recur reliably in {tried}, so it may need {needs} inside the server"
             progress.echo(f"reduced it to {len(script.operations)} in {plural(cluster.trials, 'trial')} and {spent}")
-            standalone = loop.run(cluster.standalone(script, lines))
+            try:
+                standalone = loop.run(cluster.standalone(script, lines))
+            except Exception as error:  # it calls the user's code, and the script is useful without it
+                progress.echo(f"no standalone program: {error_text(error)}")
+                standalone = Standalone()
             return Reduced(script, standalone, tuple(forms_in(script)) if is_minimal else (), is_minimal)
         except (RaftstormError, Definite, Indefinite) as error:
             return f"its requests could not be replayed: {str(error).rstrip('.')}"

@@ -48,11 +48,11 @@ from raftstorm.harness.exploring.real_shrink.candidate_runner import (
 )
 from raftstorm.harness.exploring.real_shrink.episode_search import EpisodeCandidates
 from raftstorm.harness.exploring.real_shrink.recording import Recording
-from raftstorm.harness.exploring.real_shrink.request_search import forms_in
 from raftstorm.harness.exploring.real_shrink.request_trials import CALL_TIMEOUT_S, Reduced, reduce_requests
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without
 from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Rate, Target
+from raftstorm.harness.run.driver.turns import forms_in
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
 from raftstorm.results.analysis.transcript import Standalone
 

@@ -28,13 +28,19 @@ STEPS = {steps}  # the session, a pause in seconds, the request, and its respons
 def open_session(server, requests):
     host, port = sys.argv[server].rsplit(":", 1)
     connection = connect(host, int(port))
-    return connection, ThreadPoolExecutor(1), [send(connection, each) for each in requests]
+    for request in requests:
+        try:
+            send(connection, request)
+        except Exception as error:  # another server may lack a setting
+            if requests is SETUP:
+                raise
+            print(f"Skipped: {{request}}  -> {{error}}")
+    return connection, ThreadPoolExecutor(1)
 
-if errors := [each for each in open_session(1, SETUP)[2] if isinstance(each, Exception)]:
-    raise errors[0]
+open_session(1, SETUP)
 sessions, sent = {{}}, []
 for name, pause, request, wrong in STEPS:{fault}
-    sessions[name] = connection, thread, _ = sessions.get(name) or open_session(SERVER_OF[name], EACH_SESSION)
+    sessions[name] = connection, thread = sessions.get(name) or open_session(SERVER_OF[name], EACH_SESSION)
     time.sleep(pause)
     sent.append(thread.submit(send, connection, request))
     wait(sent, timeout=1)  # a request that waits for a lock stays pending

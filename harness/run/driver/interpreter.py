@@ -306,7 +306,8 @@ class Interpreter:
             probe=invocation.process in self._interjected,
             call=call,
         )
-        if call is not None and completion.type is EventType.OK:
+        # A server that is fixed may have to abort the only transaction of a script that uses some form.
+        if call is not None and (completion.type is EventType.OK or (completion.refused and invocation.parts)):
             call.chooser.tested.update(call.forms)
         if invocation.process in self._interjected:
             self._interjected.remove(invocation.process)

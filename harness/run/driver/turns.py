@@ -17,8 +17,11 @@ from typing import Final
 from msgspec.structs import replace
 
 from raftstorm.checkers.events import Event, EventType
+from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins.client import Invocation
+from raftstorm.harness.plugins.forms import FormChooser
 from raftstorm.harness.plugins.generator.base import NS, Context, Generator, Pending, Step
+from raftstorm.harness.schedules import Script
 
 BLOCKED_S: Final = 0.5
 POLL_S: Final = 0.005
@@ -30,6 +33,18 @@ def turns_of(operation: Invocation) -> list[int]:
 
 def has_turns(operations: Iterable[Invocation]) -> bool:
     return any(operation.parts for operation in operations)
+
+
+def forms_in(script: Script) -> list[str]:
+    return sorted({name for each in script.operations for part in each.parts for name in part.forms})
+
+
+def require_playable(script: Script, forms: FormChooser, threads: int) -> None:
+    """A script that is played in another way could pass on a server that has its bug. Raises CannotRun."""
+    if missing := {*forms_in(script)}.difference(*forms.names.values()):
+        raise CannotRun(f"The schedule needs the form {min(missing)!r}, which the options or the server rule out.")
+    if (needed := max(int(each.process) for each in script.operations) + 1) > threads:
+        raise CannotRun(f"The schedule's operations take turns, so they need --concurrency {needed} or more.")
 
 
 @dataclass(eq=False)

@@ -121,7 +121,7 @@ class ProgramClient(Client):
         forms = self._choose_forms(arguments.get("key")) if op not in ("connect", STATUS) else {}
         request = {"op": op, "client": self._number, **({"forms": forms} if forms else {}), **arguments}
         response, line = await self._process.send(request)
-        self._current_call.invocation = None  # they have been sent, so they cannot wait for a script's turns
+        self._current_call.takes_turns = False  # these have been sent already
         for text in response.requests:
             self.record_request(text)
         if response.error is not None:

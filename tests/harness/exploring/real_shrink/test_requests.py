@@ -13,14 +13,15 @@ from raftstorm.checkers.checker import Budget, Recording
 from raftstorm.checkers.coverage.stats import Statistics, for_script
 from raftstorm.checkers.events import Event, EventType, Request
 from raftstorm.checkers.history import History
+from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.exploring.real_shrink.request_guesses import lay_out
-from raftstorm.harness.exploring.real_shrink.request_search import RequestReducer, forms_in
+from raftstorm.harness.exploring.real_shrink.request_search import RequestReducer
 from raftstorm.harness.exploring.real_shrink.standalone import write_program
 from raftstorm.harness.plugins.client import Completion, Invocation, Part
 from raftstorm.harness.plugins.forms import CURRENT_CALL, FormChooser
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
-from raftstorm.harness.run.driver.turns import InTurn, turns_of
+from raftstorm.harness.run.driver.turns import InTurn, forms_in, require_playable, turns_of
 from raftstorm.harness.schedules import Script, ScriptedFault
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.results.analysis.transcript import Line, Standalone
@@ -98,6 +99,13 @@ def test_only_what_the_failure_needs_remains():
         (0, [4, 5, 9, 10], [["w", "k1"], ["w", "k1"]]),
         (1, [6, 7, 8], [["r", "k1"]]),
     ]
+
+
+@pytest.mark.parametrize(("form", "threads", "message"), [("join", 2, "form 'scan'"), ("scan", 1, "--concurrency 2")])
+def test_a_script_is_refused_unless_it_can_be_played_as_written(form, threads, message):
+    script = lay_out(Script(operations=(txn((1, "r", "k1", "scan"), (9, "r", "k1")), txn((5, "w", "k1")))), 1)
+    with pytest.raises(CannotRun, match=message):
+        require_playable(script, FormChooser({"reads": ["plain", form]}), threads)
 
 
 @pytest.mark.parametrize(("refused", "verdict"), [(True, "valid"), (False, "unknown")])
