@@ -57,13 +57,12 @@ class Statistics:
         )
 
 
-def for_script(result: Result, history: History, scripted: int) -> Result:
+def waive_minimums(results: Iterable[Result], history: History, scripted: int) -> None:
     """A script of requests needs no minimum of successes, but the server must have answered all its operations."""
-    if {"by_f", "minimum"} <= result.details.keys():
+    for result in (each for each in results if scripted and {"by_f", "minimum"} <= each.details.keys()):
         missing = scripted - sum(map(is_served, islice(history.operations, scripted)))
         result.verdict, result.details["minimum"] = Verdict.UNKNOWN if missing else Verdict.VALID, {}
         result.reason = f"{missing} of the script's operations neither succeeded nor were refused" if missing else None
-    return result
 
 
 def require_success(result: Result, history: History) -> Result:

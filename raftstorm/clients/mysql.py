@@ -42,10 +42,17 @@ def _replace(row: Row) -> None:
     row.run(INSERT.replace("insert", "replace"), old=row.lock())
 
 
+def _numbered(table: Table) -> Table | None:
+    """Returns a like table whose primary key is a number, unless its definition may depend on its key or its name."""
+    return None if table.options or table.then else table._replace(name=f"{table.name}_by_id", keys=forms.UNIQUE_KEY)
+
+
 class MySQL(SQL):
     client_ports: Sequence[int] = (3306,)
 
     tables = SQL.tables | {"partitions": Table("parts", options=" partition by key (k) partitions 2")}
+    # InnoDB stores a row in its primary index, so this choice changes how any table is searched and locked.
+    primary_keys = Forms({"natural-key": False, "unique-key": True}, per_key=True)
     reads = SQL.reads | {"for-share": Form(f"{SELECT} lock in share mode")}
     changes = Forms(
         {
@@ -63,7 +70,7 @@ class MySQL(SQL):
     guarantees: ClassVar[Mapping[str, str]] = {
         "read-committed": "read-committed",
         "repeatable-read": "read-committed",  # it reads from a snapshot, but updates the newest version
-        "serializable": "serializable",
+        "serializable": "strict-serializable",  # every read locks, and so sees the latest commit
     }
     driver_error = pymysql.Error
     errors: ClassVar[Mapping[Any, type[Exception]]] = {
@@ -116,6 +123,13 @@ class MySQL(SQL):
         level = REPEATABLE_READ if on_replica else self.level
         self.execute(f"set transaction isolation level {level.replace('-', ' ')}")
         self.execute("start transaction with consistent snapshot" if level == REPEATABLE_READ else "begin")
+
+    def all_tables(self) -> list[Table]:
+        return [*(tables := super().all_tables()), *filter(None, map(_numbered, tables))]
+
+    def table_of(self, key: str) -> Table:
+        numbered = _numbered(table := super().table_of(key))
+        return numbered if numbered and self.primary_keys(key) else table
 
     def create_table(self, table: Table) -> list[str]:
         text = "varchar(3000)" if "val" in table.indexed else "text"

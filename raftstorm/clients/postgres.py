@@ -51,6 +51,7 @@ class Postgres(SQL):
         "large-values": forms.TABLES["large-values"]._replace(
             then=["alter table padded alter val set storage external"]
         ),
+        "unique-key": Table("numbered", keys=forms.UNIQUE_KEY),
         "partitions": Table("parts", options=" partition by hash (k)", then=[*map(_PARTITION.format, range(2))]),
     }
     conditions = SQL.conditions | {

@@ -237,10 +237,17 @@ class SQL(Client):
 
     # The schema
 
+    def all_tables(self) -> list[Table]:
+        return [*type(self).tables.table.values()]
+
+    def table_of(self, key: str) -> Table:
+        table: Table = self.tables(key)
+        return table
+
     def schema_statements(self) -> dict[str, list[str]]:
         """Returns the statements that create each table and optional index, by the name that `require` takes."""
         statements = {"members": [sql_forms.MEMBERS]}
-        for table in type(self).tables.table.values():
+        for table in self.all_tables():
             statements[table.name] = [*self.create_table(table), *table.then]
             indexes = (form.setup.format(table=table.name) for form in type(self).conditions.table.values())
             statements |= {index: [index] for index in indexes if index}
@@ -393,7 +400,7 @@ class SQL(Client):
         lock, done, column = _maintenance.setdefault((self.host, self.port, name), Lock()), [], f"c{token_hex(4)}"
         if not lock.acquire(blocking=False):
             return False
-        tables = [each.name for each in type(self).tables.table.values() if each.name not in self._missing]
+        tables = [each.name for each in self.all_tables() if each.name not in self._missing]
         statements = (
             each.format(table=t, column=column) for t in ["members", *tables] for each in self.maintenance[name]
         )

@@ -20,6 +20,7 @@ from raftstorm.client import Refused
 LEVELS: Final = ("read-committed", "repeatable-read", "serializable")
 READ_COMMITTED, REPEATABLE_READ, SERIALIZABLE = LEVELS
 
+UNIQUE_KEY: Final = "primary key (id), unique (k)"
 INSERT: Final = "insert into {table} (id, k, sk, unindexed, val) values ({id}, {key}, {key}, {key}, {value})"
 UPDATE: Final = "update {table} set val = {changed} where {where}"
 SELECT: Final = "select val from {table} where {where}"
@@ -75,7 +76,7 @@ class Row:
 
     def __post_init__(self) -> None:
         self._literal = literal_of(self.key)
-        self._table: Table = self.client.tables(self.key)
+        self._table: Table = self.client.table_of(self.key)
         self.client.require(self._table.name)
         self._where = ""
 
@@ -156,7 +157,6 @@ def delete_and_insert(row: Row) -> None:
 TABLES: Final = {
     "primary-key": Table("items"),
     "second-table": Table("others"),
-    "unique-key": Table("numbered", keys="primary key (id), unique (k)"),
     "covering-index": Table("covered", indexed="sk, val"),
     "large-values": Table("padded", value="concat(repeat(' ', 9000), {})"),
 }

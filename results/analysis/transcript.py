@@ -80,6 +80,13 @@ def _wrong_requests(event: EventWithRequests, key: object, is_cycle: bool) -> It
         yield from [request for request in event.requests if request.part == part][-1:]
 
 
+def _marks(invoked: int, event: EventWithRequests, anomaly: StoredAnomaly) -> dict[int, str]:
+    """Says what is wrong with an operation's requests, by their times."""
+    reads, is_cycle = (read for read in wrong_reads(anomaly) if read[0] == invoked), "edges" in anomaly.details
+    wrong = {each.time: text for _, key, text in reads for each in _wrong_requests(event, key, is_cycle)}
+    return dict.fromkeys(wrong, "these results conflict") if len(wrong) > 1 and not is_cycle else wrong
+
+
 def transcript(completions: Mapping[int, EventWithRequests], scripted: int, anomaly: StoredAnomaly) -> list[Line]:
     """Takes completions by the indexes of their invocations. After the `scripted` ones, only the anomaly's count."""
     names = {invoked: name for name, invoked in _transactions(anomaly).items()}
@@ -96,11 +103,7 @@ def transcript(completions: Mapping[int, EventWithRequests], scripted: int, anom
         free = (name for (name, at), until in busy_until.items() if at == node and until < invoked)
         session = next(free, chr(ord("A") + len(busy_until)))
         busy_until[session, node] = event.index
-        reads = (read for read in wrong_reads(anomaly) if read[0] == invoked)
-        is_cycle = "edges" in anomaly.details
-        wrong = {each.time: text for _, key, text in reads for each in _wrong_requests(event, key, is_cycle)}
-        if len(wrong) > 1 and not is_cycle:
-            wrong = dict.fromkeys(wrong, "these results conflict")
+        wrong = _marks(invoked, event, anomaly)
         for before, request in zip([first, *event.requests], event.requests, strict=False):
             pause_s = round((request.time - (before.response_time or request.time)) / 1e9, 2)
             name = names.get(invoked, "") if request is first else ""

@@ -229,7 +229,11 @@ def _script_steps(lines: Sequence[Line], evidence: Evidence) -> Iterator[str]:
         yield fenced("\n".join(each + ending for each in given.session), "text")
     pace = "" if len(nodes) > 1 else ", and pause only where it says so"
     yield f"Send these requests from top to bottom{pace}. Each is followed by its response."
-    cells = [cell for line in lines[len(setup) :] for cell in _cells(line, lines, ending)]
+    yield from _table(lines[len(setup) :], nodes, ending, evidence)
+
+
+def _table(lines: Sequence[Line], nodes: Mapping[str, str], ending: str, evidence: Evidence) -> Iterator[str]:
+    cells = [cell for line in lines for cell in _cells(line, lines, ending)]
     faults = [fault for fault in evidence.during(0, evidence.end_ns) if victims(fault)]
     for fault in faults:
         since_ns = max((time for time, _, _ in cells if time < fault.from_ns), default=0)

@@ -96,7 +96,7 @@ def test_the_login_may_be_in_a_file_of_another_node():
         (Postgres, "read-committed", "read-committed", False),
         (Postgres, "repeatable-read", "snapshot-isolation", True),
         (MySQL, "repeatable-read", "read-committed", False),
-        (MySQL, "serializable", "serializable", True),
+        (MySQL, "serializable", "strict-serializable", True),
     ],
 )
 def test_the_level_decides_the_guarantee_and_the_forms(dialect, level, guarantee, deletes):

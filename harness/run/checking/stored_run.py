@@ -24,7 +24,7 @@ from raftstorm.checkers.coverage.evidence import assess_run
 from raftstorm.checkers.coverage.fault_coverage import FaultCoverage
 from raftstorm.checkers.coverage.promise_records import PromiseAssessment, without_withdrawn
 from raftstorm.checkers.coverage.run_outline import RunOutline
-from raftstorm.checkers.coverage.stats import for_script
+from raftstorm.checkers.coverage.stats import waive_minimums
 from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import History, HistoryError, Operation
@@ -151,8 +151,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     if metadata.exits is not None:
         results.append(_check_exits(metadata.exits, trusted, accident, is_truncated=missing_files is not None))
     results += run_checkers(stored.experiment, without_premature_reads, simulation, time_limit_s, jobs)
-    if scripted := metadata.operations_in_turn:
-        results = [for_script(result, trusted.history, scripted) for result in results]
+    waive_minimums(results, trusted.history, metadata.operations_in_turn)
     _mark_lost_in_restart(results, stored.experiment, without_premature_reads, time_limit_s, jobs)
     if metadata.states is not None:
         results.append(compare_states(metadata.states))

@@ -10,7 +10,7 @@ import time
 import pytest
 
 from raftstorm.checkers.checker import Budget, Recording
-from raftstorm.checkers.coverage.stats import Statistics, for_script
+from raftstorm.checkers.coverage.stats import Statistics, waive_minimums
 from raftstorm.checkers.events import Event, EventType, Request
 from raftstorm.checkers.history import History
 from raftstorm.harness.errors import CannotRun
@@ -113,7 +113,9 @@ def test_a_script_passes_only_if_the_server_answered_it(refused, verdict):
     same = {"time": 0, "process": 0, "f": "txn", "value": []}
     failure = Event(index=1, type=EventType.FAIL, error="no", refused=refused, **same)
     history = History([Event(index=0, type=EventType.INVOKE, **same), failure])
-    assert for_script(Statistics({"txn": 40}).check(Recording(history), Budget()), history, 1).verdict == verdict
+    result = Statistics({"txn": 40}).check(Recording(history), Budget())
+    waive_minimums([result], history, 1)
+    assert result.verdict == verdict
 
 
 @pytest.mark.parametrize(("response", "code"), [("'none'", 1), ("'7'", 0), ("OSError()", 0), ("1 / 0", 2)])
