@@ -92,7 +92,7 @@ class FailoverEvidence:
         if self._leaders_before(fault.requested_ns) == [node]:
             text = f"writes resumed {seconds:.1f} s after the leader {node} was {verb}"
         elif has_leaders:
-            caveat = "tested on a follower: the leader was never away for long enough"
+            caveat = "tested on a follower only"
         return Witness(text, operations=[write.invoked], nodes=[node], fault=fault.id, seconds=seconds, caveat=caveat)
 
     def _leaders_before(self, time_ns: int) -> list[str]:

@@ -299,7 +299,7 @@ def _fault_step(fault: Fault, failed_ns: int, evidence: Evidence, when: str = ""
     else:
         verb = "block network traffic" if Effect.CUTS_LINKS in fault.effects else f"inject the {fault.noun}"
         action = f"{verb} ({nodes[0]} {fault_event(fault, nodes[0], evidence).text})"
-    leader = f"while {leaders[-1]} is the leader, " if leaders else ""
+    leader = f"while {leaders[-1]} is the leader, " if leaders and len(evidence.nodes) > 1 else ""
     when = when or f"At {format_time(min(fault.onset().latest, failed_ns))}"
     return f"{when}, {leader}{action}."
 

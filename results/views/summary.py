@@ -179,7 +179,8 @@ def _list(label: str, lines: Sequence[str]) -> list[Field]:
 
 
 def _remarks(verdict: StoredVerdict, *, verbose: bool) -> Iterator[Field]:
-    yield from (Field("Isolation", line, _Priority.HIGH) for line in isolation_lines(verdict))
+    for rank, line in enumerate(isolation_lines(verdict)):
+        yield Field("Isolation", line, _Priority.VERY_LOW if rank > 1 else _Priority.HIGH)
     yield from _notes(verdict)
     if verbose or not verdict.anomalies:
         yield from _warnings(verdict)
@@ -232,8 +233,11 @@ def _promises(verdict: StoredVerdict) -> Iterator[Field]:
     withdrawn = [entry for each in verdict.promises for entry in each.withdrawn.items()]
     priority = _Priority.VERY_HIGH if is_valid else _Priority.LOW
     yield _violated(records[Outcome.VIOLATED])
-    yield Field("Held", _grouped([(each.name, _qualifier(each)) for each in records[Outcome.HELD]]), priority)
-    yield Field("Not checked", _grouped(unchecked), priority)
+    held = records[Outcome.HELD]
+    # On a full screen, a valid run still names its promises, without their limits and reasons.
+    brief = _grouped([(each.name, "" if each.inconclusive else each.reason) for each in held if is_valid])
+    yield Field("Held", _grouped([(each.name, _qualifier(each)) for each in held]), priority, brief)
+    yield Field("Not checked", _grouped(unchecked), priority, ", ".join(dict(unchecked)) if is_valid else "")
     unstated = {each.name for each in records[Outcome.NOT_PROMISED] if not each.withdrawn}
     if is_valid and FAILOVER in unstated and REPLICATION not in unstated:  # there are several real nodes
         withdrawn.append((FAILOVER, "no failover_timeout_s"))

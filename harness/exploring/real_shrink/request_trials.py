@@ -88,12 +88,12 @@ def reduce_requests(
                     progress.echo(f"it recurs in a script of {plural(len(reducer.smallest.operations), 'operation')}")
                     reducer.reduce()
                     is_minimal = True
-            script, spent = lay_out(reducer.smallest, 1), f"{progress.now_s() - began_s:.0f} s"
+            script, spent = lay_out(reducer.smallest, 1), f"{progress.now_s() - began_s:.1f} s"
             if not (script.operations and (lines := loop.run(cluster.play(script, BLOCKED_S)))):
-                tried = f"{plural(cluster.trials, 'trial')} that sent its requests one at a time"
+                tried = f"{plural(cluster.trials, 'replay')} that sent its requests one at a time"
                 needs = "other faults, or a race" if anomalies[0].faults else "a race"
-                return f"it did not recur reliably in {tried}, so it may need {needs} inside the server"
-            progress.echo(f"reduced it to {len(script.operations)} in {plural(cluster.trials, 'trial')} and {spent}")
+                return f"it did not recur reliably in {tried}, so it may need {needs} or a timer inside the server"
+            progress.echo(f"reduced it to {plural(len(lines), 'request')}, in {cluster.trials} replays and {spent}")
             try:
                 standalone = loop.run(cluster.standalone(script, lines))
             except Exception as error:  # it calls the user's code, and the script is useful without it
@@ -192,6 +192,7 @@ class _Cluster:
         command = [sys.executable, "-P", "-c", program, *(f"{node.host}:{node.port}" for node in nodes if node)]
         for _ in range(PROGRAM_RUNS):
             if not await self._shows_bug(command, environment, script):
+                self._progress.echo("no standalone program: it did not show the bug every time")
                 return msgspec.structs.replace(given, program="")
         return msgspec.structs.replace(given, program=program)
 
@@ -206,7 +207,7 @@ class _Cluster:
                 async for line in process.stdout:
                     if line.startswith(FAULT_PROMPT.encode()):
                         await self._inject(script)
-                        process.stdin.close()
+                        process.stdin.write(b"\n")
                 return await process.wait() == SHOWN
         except TimeoutError:
             return False

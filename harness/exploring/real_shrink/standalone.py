@@ -6,7 +6,6 @@ from collections.abc import Iterable, Sequence
 from typing import Final
 
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.schedules.writing import toml
 from raftstorm.results.analysis.transcript import PROGRAM, Line, Standalone
 
 SHOWN: Final = 1
@@ -56,15 +55,15 @@ _FAULT: Final = """
     if len(sent) == {position}:
         time.sleep({wait_s})
         print({prompt!r}, flush=True)
-        sys.stdin.readline()
+        input()
         sessions.clear()"""
 
 
 def write_program(given: Standalone, lines: Sequence[Line], script: Script) -> str:
     """`given.program` defines `connect` and `send`."""
     nodes = [*dict.fromkeys(line.node for line in lines)]
-    faults = ", then ".join(f"{each.kind} ({each.variant or toml(each.exact or {})})" for each in script.faults)
-    prompt = f"{FAULT_PROMPT} the report's fault: {faults}. Press Enter once the server is back."
+    faults = ", then ".join(each.kind for each in script.faults)
+    prompt = f"{FAULT_PROMPT} the fault that the report describes ({faults}), and press Enter once the server is back."
     return _TEMPLATE.format(
         name=PROGRAM,
         usage=" ".join(["HOST:PORT"] * len(nodes)),

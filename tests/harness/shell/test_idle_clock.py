@@ -23,12 +23,12 @@ async def status(world, node, timeout_s):
     return None
 
 
-@pytest.mark.parametrize(("supporting_ports", "is_healed"), [((), True), (None, False)])
-def test_only_a_node_without_clients_heals_without_reading_its_clock(supporting_ports, is_healed):
+@pytest.mark.parametrize("supporting_ports", [(), None], ids=["worker", "idle standby"])
+def test_a_clock_that_is_never_read_heals_but_its_fault_has_no_effect(supporting_ports):
     layout = replace(IMAGE, clock_skew="vdso", supporting_ports=supporting_ports)
     node = SimpleNamespace(name="n1", layout=layout, server=None, peer_address="n1:1", control=SimpleNamespace(run=run))
     world = VirtualWorld(1)
     clocks = ShellClocks(world, [node], SimpleNamespace(pid=pid, status=status))
     assert not world.run(clocks.shift("f1", {"n1": 5.0})).effective
-    assert world.run(clocks.shift("f1", {"n1": 0.0})).effective is is_healed
-    assert world.run(clocks.verify_healed()).effective is is_healed
+    assert world.run(clocks.shift("f1", {"n1": 0.0})).effective
+    assert world.run(clocks.verify_healed()).effective

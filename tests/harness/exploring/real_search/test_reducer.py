@@ -145,7 +145,9 @@ def test_a_schedule_and_its_run_are_kept_unless_it_never_failed_again(
     def shrink():
         for name in ("trial-1", "trial-2"):
             (folder / name).mkdir(parents=True)
-        return SimpleNamespace(rate=rate, best_of=1, needed_forms=(), standalone=None, example=SimpleNamespace(path=folder / "trial-2"))
+        return SimpleNamespace(
+            rate=rate, best_of=1, needed_forms=(), standalone=None, example=SimpleNamespace(path=folder / "trial-2")
+        )
 
     schedule = ShortSchedule(failure=lost().failure, text="", options={}, size="", failed=rate.failed, runs=rate.runs)
     reproducers = []
