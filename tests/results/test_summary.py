@@ -8,6 +8,7 @@ from xml.etree import ElementTree
 
 import pytest
 
+from raftstorm.checkers.promises import Outcome
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.views.junit import junit, write_junit
 from raftstorm.results.views.summary import summary
@@ -256,3 +257,12 @@ def test_even_a_full_summary_names_the_build(tested: dict, expected: str, tmp_pa
     RunFolder(tmp_path).save_run({"tested": {"system": "kv", **tested}})
     verdict = {"verdict": "valid", "tested": ["Something was tested."] * 90}
     assert f"Tested        {expected}." in summary(verdict, tmp_path / "report.html", width=80).splitlines()
+
+
+def test_a_valid_run_names_its_promises_even_on_a_full_screen():
+    promises = [
+        {"name": "recovery", "outcome": "held", "limit_s": 20, "limit_source": "a long name " * 200},
+        {"name": "failover", "outcome": Outcome.NOT_CHECKED, "reason": "a long reason " * 200},
+    ]
+    lines = summary({"verdict": "valid", "promises": promises}, width=80).splitlines()
+    assert lines[-2:] == ["Held          recovery", "Not checked   failover"]
