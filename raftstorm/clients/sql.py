@@ -422,6 +422,8 @@ class SQL(Client):
 def _decode(texts: Sequence[str]) -> Any:
     """Several rows for one key are returned as they are, for the checkers to report."""
     numbers = [
-        int(each) if re.fullmatch(r"-?\d+", each) else each for text in texts for each in text.lstrip(",").split(",")
+        int(each) if each.removeprefix("-").isdecimal() else each
+        for text in texts
+        for each in text.lstrip(",").split(",")
     ]
     return numbers[0] if len(numbers) == 1 and not texts[0].startswith(",") else numbers or None

@@ -166,7 +166,10 @@ class NextRun:
         own |= {"workload": [rng.choice(workloads) if turn % 3 == 2 else workloads[0]], "nemesis": [NONE]}
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=seed)
         own |= self._forms({}, self.avoided, rng, turn)
-        return RealTrial(experiment, self.space.options, self.number, own, Script(), is_first=not earlier)
+        avoided = tuple(sorted(self.avoided))
+        return RealTrial(
+            experiment, self.space.options, self.number, own, Script(), is_first=not earlier, avoided=avoided
+        )
 
     def is_surveying(self) -> bool:
         """Returns True until the survey is complete, or the runs fail before they can play an episode."""
