@@ -162,6 +162,7 @@ class NextRun:
         length_s = max(min(LENGTH_S), min(LENGTH_IN_OVERHEADS) * self.overhead_s)
         length_s = max(MIN_LENGTH_S, min(length_s, max(LENGTH_S), self.time_left_s() - self.overhead_s))
         own = {**choices, **self._unless_given({**run_options.choose_contention(turn), "time-limit": round(length_s)})}
+        own.pop("sync-delay", None)  # it serves crashes, and its disk would slow both the start and the load
         # Lists show the most, so the first workload gets two runs of three.
         own |= {"workload": [rng.choice(workloads) if turn % 3 == 2 else workloads[0]], "nemesis": [NONE]}
         experiment = msgspec.structs.replace(self.space.plan.experiment, seed=seed)
