@@ -12,6 +12,10 @@ class Galera(MySQL):
     innodb_snapshot_isolation = parameter(1, choices=[0])
     workloads = ("set", "append")
     isolation = "snapshot-isolation"  # which innodb_snapshot_isolation adds to that level
+    excluded_forms = ("for-share",)  # it can see past the snapshot: see findings.md
+
+    def is_replica(self):
+        return False  # saves two queries before each transaction
 
     def setup_cluster(self):
         self.run_command(["mariadb", "-uroot", "-e", "create user if not exists example; grant all on *.* to example"])
