@@ -18,6 +18,7 @@ from raftstorm.checkers.checker import Budget, OutOfTime, Recording
 from raftstorm.checkers.events import Event, EventWithRequests
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.checkers.history import History
+from raftstorm.harness import plugins
 from raftstorm.harness.errors import CannotRun, RaftstormError
 from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.execution.client_paths import client_paths
@@ -44,10 +45,10 @@ from raftstorm.harness.run.driver.status_monitor import Monitor
 from raftstorm.harness.run.driver.turns import BLOCKED_S, InTurn, forms_in
 from raftstorm.harness.run.progress import REFRESH_S, Progress
 from raftstorm.harness.schedules import Script
-from raftstorm.harness.systems.custom.session import error_text
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.harness.world.sync import Queue
 from raftstorm.results.analysis.transcript import Line, Standalone, transcript
+from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
 
 CALL_TIMEOUT_S: Final = 10.0
@@ -97,7 +98,7 @@ def reduce_requests(
             try:
                 standalone = loop.run(cluster.standalone(script, lines))
             except Exception as error:  # it calls the user's code, and the script is useful without it
-                progress.echo(f"no standalone program: {error_text(error)}")
+                progress.echo(f"no standalone program: {mask(plugins.describe(error), foreign=True)}")
                 standalone = Standalone()
             return Reduced(script, standalone, tuple(forms_in(script)) if is_minimal else (), is_minimal)
         except (RaftstormError, Definite, Indefinite) as error:
