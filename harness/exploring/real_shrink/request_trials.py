@@ -186,7 +186,6 @@ class _Cluster:
         if not hasattr(system.client, "standalone"):
             return Standalone()
         nodes = [self._nodes.get(name) for name in dict.fromkeys(line.node for line in lines)]
-        given: Standalone
         with closing(system.connect(self._world, nodes[0], timeout_s=CALL_TIMEOUT_S, session="standalone")) as client:
             given, environment = await client.call("standalone", [line.request.text for line in lines])
         program = write_program(given, lines, script)
@@ -194,8 +193,8 @@ class _Cluster:
         for _ in range(PROGRAM_RUNS):
             if not await self._shows_bug(command, environment, script):
                 self._progress.echo("no standalone program: it did not show the bug every time")
-                return msgspec.structs.replace(given, program="")
-        return msgspec.structs.replace(given, program=program)
+                return Standalone(given.setup, given.session)
+        return Standalone(given.setup, given.session, program)
 
     async def _shows_bug(self, command: Sequence[str], environment: dict[str, str], script: Script) -> bool:
         process = await asyncio.create_subprocess_exec(
