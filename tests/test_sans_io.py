@@ -35,6 +35,7 @@ SANS_IO_HARNESS = (
 EXEMPT = (
     ROOT / "harness/simulation/external/process.py",  # uses real time only to detect a hung adapter
     ROOT / "harness/systems/custom",  # runs users' client libraries in threads, and is never simulated
+    ROOT / "harness/run/driver/turns.py",  # orders the requests of those threads
 )
 SANS_IO_NODE = ("node_image/raft", "node_image/replica", "node_image/storage", "node_image/driver")
 ALLOWED_NAMES = {"random": {"Random"}, "asyncio": {"CancelledError"}}

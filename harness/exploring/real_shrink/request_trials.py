@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import os
-import sys
 from collections.abc import Sequence
 from contextlib import AsyncExitStack, closing, nullcontext, suppress
 from secrets import token_hex
@@ -47,6 +46,7 @@ from raftstorm.harness.run.progress import REFRESH_S, Progress
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.real import RealWorld
 from raftstorm.harness.world.sync import Queue
+from raftstorm.python_child import python_argv
 from raftstorm.results.analysis.transcript import Line, Standalone, transcript
 from raftstorm.results.storage.masking import mask
 from raftstorm.results.storage.stored_verdict import StoredAnomaly
@@ -189,7 +189,7 @@ class _Cluster:
         with closing(system.connect(self._world, nodes[0], timeout_s=CALL_TIMEOUT_S, session="standalone")) as client:
             given, environment = await client.call("standalone", [line.request.text for line in lines])
         program = write_program(given, lines, script)
-        command = [sys.executable, "-P", "-c", program, *(f"{node.host}:{node.port}" for node in nodes if node)]
+        command = python_argv("-c", program, *(f"{node.host}:{node.port}" for node in nodes if node))
         for _ in range(PROGRAM_RUNS):
             if not await self._shows_bug(command, environment, script):
                 self._progress.echo("no standalone program: it did not show the bug every time")

@@ -152,7 +152,7 @@ def test_a_schedule_and_its_run_are_kept_unless_it_never_failed_again(
     schedule = ShortSchedule(failure=lost().failure, text="", options={}, size="", failed=rate.failed, runs=rate.runs)
     reproducers = []
     monkeypatch.setattr(reduction, "short_schedule_of", lambda *_: schedule)
-    monkeypatch.setattr(reduction, "keep_as_test", lambda run, *_, best_of, forms: reproducers.append(run.path.name))
+    monkeypatch.setattr(reduction, "keep_as_test", lambda run, *_, **__: reproducers.append(run.path.name))
     shrinker.return_value.shrink = shrink
     reducer.progress.interrupted = lambda: is_interrupted
     reduce(reducer, lost())

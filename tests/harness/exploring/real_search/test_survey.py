@@ -178,8 +178,10 @@ def test_the_survey_comes_first_and_continues_over_several_runs():
     assert [each.name for outcome in outcomes for each in outcome.reach.episodes][:5] == wanted
 
 
-@pytest.mark.parametrize(("runs", "is_complete"), [(9, True), (1, False)])
-def test_a_reduction_waits_for_the_survey_unless_no_run_is_left(runs, is_complete):
+@pytest.mark.parametrize(("runs", "forms", "is_complete"), [(9, (), True), (1, (), False), (9, ("scan",), False)])
+def test_a_reduction_waits_for_the_survey_unless_no_run_is_left_or_a_form_fails_without_faults(
+    runs, forms, is_complete
+):
     pending = []
 
     def reduce(due, outcomes, *_):
@@ -187,7 +189,8 @@ def test_a_reduction_waits_for_the_survey_unless_no_run_is_left(runs, is_complet
         return []
 
     runner = SimpleNamespace(run=lambda trials, _: ((trial, FakeRun(trial, 0, 0).play()) for trial in trials))
-    reducer = SimpleNamespace(due=lambda outcomes, _: bool(outcomes), reduce=reduce)
+    due = SimpleNamespace(occurrence=SimpleNamespace(forms=forms, key=SimpleNamespace(trigger="no fault")))
+    reducer = SimpleNamespace(due=lambda outcomes, _: outcomes and due, reduce=reduce)
     strategy = RealStrategy(short_runs(), [], reducer=reducer)
     done = list(strategy.run(runner, zip(range(runs), count()), lambda: bool(pending), lambda: None))
     assert (pending == [0], len(pending), len(done) < 9) == (is_complete, 1, True)

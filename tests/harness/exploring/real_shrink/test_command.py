@@ -207,7 +207,7 @@ def test_one_replay_confirms_a_fix_in_turn_with_the_recorded_settings(cluster, c
 @pytest.mark.heavy
 def test_another_failure_is_kept_and_named_but_is_no_result(cluster, capsys, monkeypatch):
     monkeypatch.setattr(timeline_search, "GUESS_ROUNDS", 1)
-    monkeypatch.setattr(shrink, "main_failure", lambda _: Sighting(Failure("", "set", "set-full", "duplicated")))
+    monkeypatch.setattr(shrink, "main_failure", lambda *_: Sighting(Failure("", "set", "set-full", "duplicated")))
     assert command(*SHRINK) == 2
     assert re.search(r"not shrunk: lost.*\n  raftstorm shrink \S+/it-small-other-1", capsys.readouterr().out)
     assert stored() == ["it", "it-small-other-1"]
