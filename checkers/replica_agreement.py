@@ -17,6 +17,7 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Budget, Recording
+from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.responses import READS_IN_A_ROW, is_write
 from raftstorm.checkers.events import FINAL_RESTART, EventType
 from raftstorm.checkers.formatting.operation_text import value
@@ -87,47 +88,21 @@ class ReplicaAgreement:
         return findings.result(self.name, GUARANTEE, operations=len(reads), unknown=unknown, converged_s=seconds)
 
 
-class ReplicaValues(msgspec.Struct):
-    """What each node has returned for one key."""
-
-    by_node: dict[str, Any] = {}
-
-    def groups(self) -> dict[str, Any]:
-        """Maps words such as "n1 and n2" to the result of those nodes, the largest group first."""
-        groups: dict[Hashable, list[str]] = defaultdict(list)
-        for node in sorted(self.by_node):
-            groups[comparable(self.by_node[node])].append(node)
-        return {" and ".join(own): self.by_node[own[0]] for own in sorted(groups.values(), key=len, reverse=True)}
-
-
-class ReplicaReads(msgspec.Struct):
-    """The member `replica_reads` of run.json: the comparison of replicas that follows linearizable final reads."""
-
-    keys: int
-    differing: int
-    examples: dict[str, ReplicaValues]
-    errors: dict[str, str]
-    """The last error of each node that did not answer every read."""
-    waited_s: float
-    limit_s: float
-    agreed: dict[str, ReplicaValues] = {}
-    """One key on which several nodes agreed."""
-
-    def check(self, history: History) -> Result:
-        findings, operations = Findings(), by_key(history.operations) if self.examples else {}
-        for key, values in self.examples.items():
-            own = [op for op in operations.get(key, ()) if op.outcome is EventType.OK]
-            updates = [op for op in own if is_write(op)]
-            update = ([op for op in updates if not op.invoke.probe] or updates)[-1:]
-            text = f"after {self.waited_s:.1f} s without faults and writes, {_describe_results(values.groups())}"
-            findings.report("diverged", text, *update, key=key)
-        if self.differing:
-            findings.counts["diverged"] = self.differing
-        unknown = "; ".join(f"the data of {node} could not be read: {error}" for node, error in self.errors.items())
-        name = ReplicaAgreement.name
-        result = findings.result(name, GUARANTEE, operations=self.keys, unknown=unknown, limit_s=self.limit_s)
-        result.details["agreed"] = {key: sorted(values.by_node) for key, values in self.agreed.items()}
-        return msgspec.structs.replace(result, promises=ReplicaAgreement.judges)
+def check_replica_reads(reads: ReplicaReads, history: History) -> Result:
+    findings, operations = Findings(), by_key(history.operations) if reads.examples else {}
+    for key, values in reads.examples.items():
+        own = [op for op in operations.get(key, ()) if op.outcome is EventType.OK]
+        updates = [op for op in own if is_write(op)]
+        update = ([op for op in updates if not op.invoke.probe] or updates)[-1:]
+        text = f"after {reads.waited_s:.1f} s without faults and writes, {_describe_results(values.groups())}"
+        findings.report("diverged", text, *update, key=key)
+    if reads.differing:
+        findings.counts["diverged"] = reads.differing
+    unknown = "; ".join(f"the data of {node} could not be read: {error}" for node, error in reads.errors.items())
+    name = ReplicaAgreement.name
+    result = findings.result(name, GUARANTEE, operations=reads.keys, unknown=unknown, limit_s=reads.limit_s)
+    result.details["agreed"] = {key: sorted(values.by_node) for key, values in reads.agreed.items()}
+    return msgspec.structs.replace(result, promises=ReplicaAgreement.judges)
 
 
 def _alternations(history: History, settled: Sequence[Operation]) -> Iterator[tuple[Operation, Operation, float]]:

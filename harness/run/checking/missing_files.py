@@ -16,10 +16,10 @@ from typing import Any, Final
 import msgspec
 
 from raftstorm.checkers.checker import Recording
+from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
 from raftstorm.checkers.coverage.form_coverage import FormCoverage
 from raftstorm.checkers.coverage.run_outline import PlannedStep, RunOutline, SchedulingDelay
-from raftstorm.checkers.replica_agreement import ReplicaReads
 from raftstorm.checkers.servers.server_exits import ServerExit
 from raftstorm.checkers.verdict import Result, Verdict
 from raftstorm.harness import plugins

@@ -35,7 +35,7 @@ from raftstorm.checkers.invariants.final_recovery import (
     without_endless_recoveries,
 )
 from raftstorm.checkers.promises import DURABILITY, NO_CRASHES, RAFT_INVARIANTS, is_promised, own_promise
-from raftstorm.checkers.replica_agreement import ReplicaAgreement
+from raftstorm.checkers.replica_agreement import ReplicaAgreement, check_replica_reads
 from raftstorm.checkers.servers.assertions import check_assertions
 from raftstorm.checkers.servers.server_exits import NAME as EXITS
 from raftstorm.checkers.servers.server_exits import ServerExit, check_exits, exit_advice
@@ -156,7 +156,7 @@ def _check(stored: _StoredRun, time_limit_s: float, jobs: int | None) -> tuple[l
     if metadata.states is not None:
         results.append(compare_states(metadata.states))
     if metadata.replica_reads is not None and not accident:
-        results.append(metadata.replica_reads.check(trusted.history))
+        results.append(check_replica_reads(metadata.replica_reads, trusted.history))
     failed_disk = accident.disk_of if accident else None
     if assertions := [output for output in stored.folder.assertions() if output.node != failed_disk]:
         results.append(check_assertions(assertions, trusted.history.nemesis))

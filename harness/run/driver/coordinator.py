@@ -24,11 +24,11 @@ from typing import Any, Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.coverage.run_outline import PlannedStep
 from raftstorm.checkers.events import LOAD, NEMESIS, Event
 from raftstorm.checkers.fault_effects import Effect
 from raftstorm.checkers.promises import CONVERGENCE, is_promised
-from raftstorm.checkers.replica_agreement import ReplicaReads
 from raftstorm.checkers.servers.server_exits import UNRESPONSIVE
 from raftstorm.harness import plugins
 from raftstorm.harness.errors import ControlError, HealFailed, PluginError, StartFailed

@@ -7,8 +7,8 @@ from functools import partial
 from math import inf
 from typing import Any, Final
 
+from raftstorm.checkers.cluster.replica_values import ReplicaReads
 from raftstorm.checkers.cluster.silences import RecoveryTerms
-from raftstorm.checkers.replica_agreement import ReplicaReads
 from raftstorm.harness.nemesis.nemesis import Nemesis
 from raftstorm.harness.plugins.node import Node
 from raftstorm.harness.plugins.system import PreparesFinalReads, System, traits

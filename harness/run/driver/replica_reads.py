@@ -12,10 +12,10 @@ from typing import Final
 
 import msgspec
 
+from raftstorm.checkers.cluster.replica_values import ReplicaReads, ReplicaValues
 from raftstorm.checkers.cluster.responses import CLIENT_BUG, error_code
 from raftstorm.checkers.events import NOT_LEADER, EventType
 from raftstorm.checkers.promises import CONVERGENCE, NODE_RECOVERY, is_promised
-from raftstorm.checkers.replica_agreement import ReplicaReads, ReplicaValues
 from raftstorm.harness import plugins
 from raftstorm.harness.plugins.client import NULL, READ_MODES, Completion, Invocation
 from raftstorm.harness.plugins.generator.base import NS

@@ -208,7 +208,7 @@ def test_a_fault_can_end_while_the_server_starts(build: Callable[[str], str], mo
         await start_server(replace(server.node, layout=layout), ["sleep", "600"])
         monkeypatch.setattr(clock_faults, "RECORD_TIMEOUTS_S", (0.01,))
         assert (await faults.shift("fault", {"n1": 0})).details["n1"].keys() == {"set_s", "process"}
-        assert not (await faults.verify_healed()).effective
+        assert (await faults.verify_healed()).details == {"n1": {"set_s": 0.0}}  # like a cold standby's
 
     with socket.create_server(("127.0.0.1", 0)) as listener:
         with_server([build("static")], check)

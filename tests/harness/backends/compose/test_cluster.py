@@ -13,6 +13,7 @@ from typing import Any
 import docker
 import pytest
 
+from raftstorm.client import Status
 from raftstorm.harness.backends.clock_setup import ClockSetup
 from raftstorm.harness.backends.compose import read_project
 from raftstorm.harness.backends.compose.cluster import ComposeCluster
@@ -87,8 +88,8 @@ def clock_offset_s(address: Address) -> float:
 
 
 class HttpSystem:
-    async def status(self, world: object, node: Node, *, timeout_s: float) -> str | None:
-        return get((node.host, node.port))
+    async def status(self, world: object, node: Node, *, timeout_s: float) -> Status | None:
+        return None if get((node.host, node.port)) is None else Status(role="ready")
 
 
 def create_cluster(directory: Path, text: str, name: str, image: str, nodes=("db",), **options: Any) -> ComposeCluster:
