@@ -111,7 +111,9 @@ class NodeLogs:
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         if not recording.logs:
-            return Result(checker=self.name, verdict=Verdict.UNKNOWN, reason="there are no node logs")
+            return Result(
+                checker=self.name, verdict=Verdict.UNKNOWN, reason="there are no node logs", promises=self.judges
+            )
         refusals = refused_starts(recording.history.nemesis)
         periods = () if self.strict else downtimes(recording.history.nemesis)
         anomalies, suspicious = [], []
@@ -133,6 +135,7 @@ class NodeLogs:
                 "promise": "No server crashes or logs a traceback." if self.strict else "No server logs a fatal error.",
                 "warnings": [_warning(suspicious)] if suspicious else [],
             },
+            promises=self.judges,  # also for a system's own checker that filters the logs and then calls this one
         )
 
     def _matching_lines(self, log: str, lines: Sequence[str]) -> Iterator[tuple[int, str]]:

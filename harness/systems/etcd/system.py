@@ -196,6 +196,7 @@ class EtcdLogs:
     that known, harmless crash would hide other findings."""
 
     name: str = NodeLogs.name
+    judges = NodeLogs.judges
 
     def check(self, recording: Recording, budget: Budget) -> Result:
         logs = {node: "\n".join(_lines_while_member(log)) for node, log in recording.logs.items()}
