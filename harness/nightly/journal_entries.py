@@ -87,7 +87,7 @@ def verdict_entry(run: PlannedRun, verdict: Mapping[str, Any], *, lag_ms: float 
 
 def _may_hide(schedule: ShortSchedule, verdict: StoredVerdict) -> bool:
     failure, checked = schedule.target.failure, were_checked(verdict.promises)
-    needed = [violated_promise(failure.workload or failure.checker, failure.kind, {})]
+    needed = [*schedule.promises] or [violated_promise(failure.workload or failure.checker, failure.kind, {})]
     needed += [DURABILITY] if schedule.options.get("final-restart") else []
     return False in map(checked.get, needed) or any(
         map(schedule.target.is_indistinguishable_from, sightings_in(verdict))

@@ -19,6 +19,7 @@ from raftstorm.harness.execution.batch.local_executors import ProcessExecutor, T
 from raftstorm.harness.execution.batch.machine_load import affordable_jobs
 from raftstorm.harness.execution.batch.runner import BatchRunner, Executor, WorkerDied
 from raftstorm.harness.execution.in_memory_check import verdict_in_memory
+from raftstorm.harness.execution.replay.confirmation import violated_promises
 from raftstorm.harness.exploring.trial import store_simulation
 from raftstorm.harness.nightly.journal_entries import RunResult, build_failure_entry, error_entry, verdict_entry
 from raftstorm.harness.nightly.plan import PlannedRun
@@ -118,7 +119,9 @@ def _unpack_further_runs(
         with suppress(OSError, StoreError):
             (search.folder / FURTHER_RUNS / str(position)).rename(run.folder)
             if schedule := entry.schedule:
-                schedule = msgspec.structs.replace(schedule, options=options_of(RunFolder(run.folder), search))
+                shrunk = RunFolder(run.folder)
+                promises = violated_promises(schedule.target, shrunk.verdict() or {})
+                schedule = msgspec.structs.replace(schedule, options=options_of(shrunk, search), promises=promises)
                 run = replay_of(run, schedule)
                 entry = msgspec.structs.replace(entry, schedule=schedule)
         stored = {"number": run.number, "run": run.relative_folder, "command": replay_command(run.folder)}

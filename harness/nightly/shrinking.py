@@ -18,6 +18,7 @@ import msgspec
 from raftstorm.checkers.formatting.plural import plural
 from raftstorm.harness.execution.batch.journal import Journal
 from raftstorm.harness.execution.batch.progress import BatchProgress
+from raftstorm.harness.execution.replay.confirmation import violated_promises
 from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.plan import PlannedRun
@@ -111,7 +112,9 @@ def find_short_schedule(
         runs=response["rate"]["runs"],
         sighting=main_failure(target),
     )
-    entry = stored_entry(replay_of(run, schedule), target.verdict() or {})
+    verdict = target.verdict() or {}
+    schedule = msgspec.structs.replace(schedule, promises=violated_promises(schedule.target, verdict))
+    entry = stored_entry(replay_of(run, schedule), verdict)
     return msgspec.structs.replace(entry, run=run.relative_folder)
 
 

@@ -93,6 +93,8 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
     """The symptom for which it was reduced, if that is more specific than the `failure` that its runs report."""
     sighting: Sighting | None = None
     """What a run must show to count as the same failure. Earlier releases did not store it."""
+    promises: tuple[str, ...] = ()
+    """What the failure has violated, and a replay must check to count towards a fix. Earlier releases stored none."""
 
     @property
     def trigger(self) -> str:

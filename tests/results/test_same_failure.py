@@ -5,12 +5,13 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from raftstorm.harness.execution.replay.confirmation import violated_promises
 from raftstorm.harness.exploring.bugs import occurrences_in, waiting_for_reduction
 from raftstorm.harness.nightly.journal_entries import verdict_entry
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.failure_signature import FailureGroup, ObservedFailure
 from raftstorm.results.analysis.same_failure import Sighting, classes_in, sightings_by_failure
-from raftstorm.results.nightly.journal_entry import Revision
+from raftstorm.results.nightly.journal_entry import Revision, ShortSchedule
 from raftstorm.results.views.headings import by_heading
 from tests.harness.exploring.test_bugs import AFTER, SYMPTOMS, finding, outcome, reduced, runs
 
@@ -92,3 +93,24 @@ def test_a_heading_begins_with_the_entry_that_has_a_reproducer():
         return FailureGroup((ObservedFailure(replace(finding(name).failure, trigger="power failure"), ""),))
 
     assert by_heading(["lost", "vague"], group_of, has_reproducer=lambda name: name == "vague")[0].example == "vague"
+
+
+@pytest.mark.parametrize(
+    ("checker", "kind", "promise"),
+    [
+        ("recovery", "no-recovery", "failover"),
+        ("recovery", "no-recovery", "recovery"),
+        ("progress", "stalled", "replication"),
+    ],
+)
+def test_a_replay_counts_towards_a_fix_only_if_it_checked_the_violated_promise(checker, kind, promise):
+    failed = {"verdict": "invalid", "anomalies": [{"checker": checker, "kind": kind, "text": "x", "promise": promise}]}
+    [[target]] = sightings_by_failure(failed)
+    schedule = ShortSchedule(failure=target.failure, text="", options={}, size="", failed=5, runs=5).of_system("raft")
+    schedule = replace(schedule, promises=violated_promises(target, failed))
+    run = Mock(schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason="")
+    names = ("failover", "recovery", "replication")
+    for unchecked in names:
+        records = [{"name": name, "outcome": "not checked" if name == unchecked else "held"} for name in names]
+        entry = verdict_entry(run, verdict_of() | {"promises": records})
+        assert entry.could_show(schedule.group) == (unchecked != promise)

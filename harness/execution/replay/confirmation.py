@@ -32,7 +32,7 @@ from raftstorm.results.analysis.same_failure import Sighting, sightings_by_failu
 from raftstorm.results.analysis.triggers import FAILED_BY
 from raftstorm.results.nightly.fix_detection import RISK, clean_runs_needed
 from raftstorm.results.storage.store import RunFolder
-from raftstorm.results.storage.stored_verdict import AnyVerdict, decode_verdict
+from raftstorm.results.storage.stored_verdict import AnyVerdict, StoredAnomaly, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, mappings, plain, whole
 
 REPLAYS: Final = ".replays"
@@ -177,18 +177,26 @@ def baselines_of(run: Mapping[str, Any], verdict: AnyVerdict) -> list[Baseline]:
     return [baseline_of(each, run, verdict) for each in distinct_failures([verdict])]
 
 
-def baseline_of(sighting: Sighting, run: Mapping[str, Any], verdict: AnyVerdict) -> Baseline:
+def _anomalies_of(sighting: Sighting, verdict: AnyVerdict) -> list[StoredAnomaly]:
     stored, shown = decode_verdict(verdict), sightings_in(verdict)
     positions = shown.get(sighting) or [at for each in filter(sighting.recurs_as, shown) for at in shown[each]]
-    anomalies = [stored.anomalies[position] for position in positions]
+    return [stored.anomalies[position] for position in positions]
+
+
+def violated_promises(sighting: Sighting, verdict: AnyVerdict) -> tuple[str, ...]:
+    return tuple(sorted({each.promise for each in _anomalies_of(sighting, verdict) if each.promise}))
+
+
+def baseline_of(sighting: Sighting, run: Mapping[str, Any], verdict: AnyVerdict) -> Baseline:
+    stored = decode_verdict(verdict)
     restart_ns = next((phase.begin for phase in stored.phases if phase.name == final_restart.PHASE), None)
-    failed_ns = [whole(each.details.get(FAILED_BY)) for each in anomalies]
+    failed_ns = [whole(each.details.get(FAILED_BY)) for each in _anomalies_of(sighting, stored)]
     images = {name: {"id": image} for name, image in trusted_images(run).items()}
     return Baseline(
         sighting,
         fingerprint_of(run),
         effective_faults(stored),
-        promises=tuple(sorted({each.promise for each in anomalies if each.promise})),
+        promises=violated_promises(sighting, stored),
         withdrawn=tuple(entry for each in stored.promises for entry in each.withdrawn),
         needs_restart=restart_ns is not None and not any(time and time < restart_ns for time in failed_ns),
         build=images and {"images": images, "tested": {IMAGES_SIGNATURE: run["tested"][IMAGES_SIGNATURE]}},
