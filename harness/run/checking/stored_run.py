@@ -29,6 +29,7 @@ from raftstorm.checkers.errors import describe_validation_error
 from raftstorm.checkers.events import FINAL_RESTART
 from raftstorm.checkers.history import History, HistoryError, Operation
 from raftstorm.checkers.invariants import Availability, UnhandledExceptions
+from raftstorm.checkers.invariants.final_recovery import PROMISES as RECOVERY_PROMISES
 from raftstorm.checkers.invariants.final_recovery import (
     check_final_recovery,
     excuse_slow_recovery,
@@ -232,7 +233,8 @@ def _without_consequences(results: list[Result]) -> list[Result]:
         results = [
             result
             for result in results
-            if {each.details.get("error") == "mismatch" for each in result.anomalies} != {True}
+            if result.promises != RECOVERY_PROMISES
+            or {each.details.get("error") for each in result.anomalies} != {"mismatch"}
         ]
     is_unrecovered = any(each.kind == NO_RECOVERY for result in results for each in result.anomalies)
     return [*map(without_endless_recoveries, results)] if is_unrecovered else results

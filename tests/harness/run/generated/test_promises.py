@@ -14,11 +14,13 @@ from raftstorm.checkers.history import History
 from raftstorm.checkers.promises import CATALOGUE, CONSISTENCY, RECOVERY_LIMIT, never_checked
 from raftstorm.checkers.runner import run_checker
 from raftstorm.checkers.servers.node_logs import NodeLogs
+from raftstorm.checkers.verdict import Anomaly, Result, Verdict
 from raftstorm.client import Client, ClientSystem
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.live.online_checker import find_anomaly
 from raftstorm.harness.plugins.node.capabilities import Evidence
 from raftstorm.harness.plugins.system import Definite, Status
+from raftstorm.harness.run.checking.stored_run import _without_consequences
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.config.loading import read_plan
 from raftstorm.harness.run.config.stated_promises import withdrawals
@@ -272,3 +274,9 @@ def test_false_counts_as_an_attribute_of_a_client_and_its_defaults_replace_nothi
     client = type("Cache", (Client,), {"durable": False, "generate": lambda self: 1})
     system = type("Slow", (ClientSystem,), {"convergence_timeout_s": 99})(client)
     assert (system.durable, system.convergence_timeout_s) == (False, 99)
+
+
+def test_an_own_check_is_never_dropped_as_a_consequence():
+    lost = Anomaly(kind="lost", text="a row is missing", details={"error": "mismatch"})
+    results = [Result(checker="audit", verdict=Verdict.INVALID, anomalies=[lost])]
+    assert _without_consequences(results) == results
