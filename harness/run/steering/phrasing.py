@@ -1,6 +1,6 @@
 """Rewrites synonyms, and the notation of our own responses, to the commands that `help` lists.
 
-A standard command stays as it is, and the names of a run's nodes and fault kinds take precedence over synonyms.
+A standard command stays as it is, and the names of nodes, fault kinds and variants take precedence over synonyms.
 """
 
 from __future__ import annotations
@@ -76,7 +76,11 @@ class Phrasing:
         """Raises BadInput if the command would end a fault that is not active."""
         if typed[0] in (*SIMULATOR_VERBS, "note") or any("=" in word and word[0] != "-" for word in typed):
             return list(typed)
-        words = self._words(typed)
+        variants = all_variants(self.kinds[typed[0]]) if typed[0] in self.kinds else {}
+        if variants.keys() & typed[1:2] and not any(map(self._is_place, typed[2:])):  # such as `reset node`
+            words = [*typed[:2], *self._words([typed[0], *typed[2:]])[1:]]
+        else:
+            words = self._words(typed)
         verb = next((word for word in words if not self._is_place(word) and word != "all"), "")
         if verb not in (*self.kinds, *SHORTCUTS, *_VERBS, "undo", "again", "wait"):
             return ["partition", *words] if "/" in words and not verb else list(typed)
@@ -132,7 +136,7 @@ class Phrasing:
             if not {"storm", "rolling"} & set(rest) and Effect.RESTARTS_PROCESS in getattr(
                 self.kinds.get(verb), "effects", ()
             ):
-                return words if FOR in words else [*words, FOR, "1s"]
+                return words if {FOR, HOLD} & {*words} else [*words, FOR, "1s"]
         elif verb == "stop" and "all" not in rest and self._matching(rest):
             return self._ending("undo", rest)
         return [verb, *rest]

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import pytest
 
+from raftstorm.harness import plugins
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.nemesis import load_kinds
-from raftstorm.harness.plugins.fault import ClusterView
+from raftstorm.harness.plugins.fault import ClusterView, all_variants
 from raftstorm.harness.run.steering.phrasing import Phrasing
 
 KINDS = load_kinds(["partition", "kill", "pause", "clock", "restart", "terminate", "packets"])
@@ -19,6 +20,7 @@ FORMS = {
     "kill n1": ["crash n1", "kill -9 n1", "n1 killed", "Kill N1", "kill node n1"],
     "kill n1 --for 1s": ["restart n1", "reboot n1"],
     "kill n1 n3 --hold": ["kill n1,n3 until undone"],
+    "kill n1 --hold": ["restart n1 --hold"],
     "terminate n1": ["stop n1"],
     "undo h1": ["restart n2", "start n2", "bring n2 back", "end h1", "stop h1", "undo 1", "heal kill", "undo kill n2"],
     "undo f3": ["undo #3", "restore the clock of n2"],
@@ -73,3 +75,13 @@ def test_no_other_fault_is_ended_instead(typed: str) -> None:
 def test_own_names_take_precedence() -> None:
     own = Phrasing({**KINDS, "freeze": KINDS["kill"]}, ClusterView(("node", "chaos", "k8min", "db-1sec")), [])
     assert own.standard(words := ["freeze", "node", "chaos", "k8min", "db-1sec"]) == words
+
+
+def test_every_variant_stays_as_it_is() -> None:
+    kinds = load_kinds(plugins.names("fault"))
+    phrasing = Phrasing(kinds, PHRASING.view, [])
+    for words in ([name, variant] for name, kind in kinds.items() for variant in all_variants(kind)):
+        for typed in (words, [*words, "--hold"], [*words, "--for", "5s"]):
+            assert phrasing.standard(typed) == typed
+    assert phrasing.standard(["reset", "node", "5s"]) == ["reset", "node", "--for", "5s"]
+    assert phrasing.standard(["reset", "node", "n1"]) == ["reset", "n1"]
