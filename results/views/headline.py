@@ -9,6 +9,7 @@ from typing import Final
 from raftstorm.checkers.servers.stack_traces import short_error
 from raftstorm.results.analysis.cause.direct_violations import (
     CANNOT_RESTART,
+    NODE_FAILED,
     SIMULATION,
     crash_error,
     is_declared_failure,
@@ -122,11 +123,13 @@ def _crash_headline(anomaly: StoredAnomaly, cause: Cause | None) -> tuple[str, s
     how = plain(anomaly.details.get("how") or "", 400)  # such as "exited with code 1", or empty if it did not exit
     if "site" not in anomaly.details or not (error or how):
         return None
-    if cause is not None and cause.circumstance == CANNOT_RESTART:
-        verb = "cannot restart"
-    else:
-        verb = "crashed" if how else "failed"
-    title = f"{anomaly.details.get('node')} {verb} {anomaly.details.get('version_change', '')}".strip()
+    node = anomaly.details.get("node")
+    what = (
+        f"{node} cannot restart"
+        if cause and cause.circumstance == CANNOT_RESTART
+        else f"{anomaly_title(anomaly)} on {node}"
+    )
+    title = f"{what} {anomaly.details.get('version_change', '')}".strip()
     lines = [line for line in map(str, listing(anomaly.details.get("log"))) if line]
     # A code from 128 on means that a signal ended the process, which has nothing to do with its last log line.
     exited_by_itself = 0 < (whole(anomaly.details.get("exit_code")) or 0) < 128
@@ -147,8 +150,8 @@ def anomaly_title(anomaly: StoredAnomaly) -> str:
     kind = plain(anomaly.kind or "anomaly", 60)
     if anomaly.checker == SIMULATION and kind in _VIOLATION_TITLES:
         return _VIOLATION_TITLES[kind]
-    if is_declared_failure(anomaly):
-        return "Failure logged"
+    if kind == NODE_FAILED:
+        return "Failure logged" if is_declared_failure(anomaly) else "Crash"
     if anomaly.details.get(MISSED_DELETE):
         return "Deleted value returned"
     if UNACKNOWLEDGED in anomaly.details:

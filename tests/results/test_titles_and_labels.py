@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from raftstorm.results.analysis.cause.direct_violations import CRASH
 from raftstorm.results.analysis.expected_patterns import is_named
 from raftstorm.results.analysis.failure_signature import failure_groups, flatten_groups
 from raftstorm.results.index.entry import read_entry
@@ -68,3 +69,18 @@ def test_one_title(kind: str, rule: str, title: str, tmp_path: Path) -> None:
 def test_fault_labels(kind: str, details: dict[str, Any], label: str) -> None:
     [found] = pair(fault(kind, 100, 200, variant="exact", targets=["n3"], **details))
     assert found.name == f"#1 {kind} {label}"
+
+
+@pytest.mark.heavy
+@pytest.mark.parametrize("how", ["", "exited with code 1"])
+def test_the_crash_of_the_only_node(how: str, tmp_path: Path) -> None:
+    details = {"node": "n1", "how": how, "site": "bad index", "error": "bad index"}
+    anomaly = {"kind": "node-failed", "checker": "node-logs", "text": "n1 logged it", "details": details}
+    run = RunFolder(write(tmp_path, "run", 1, [anomaly]))
+    run.save_run(run.run() | {"nodes": [{"name": "n1"}]})
+    verdict = run.verdict() | {"cause": {"rule": CRASH, "text": "why", "claims": [{"text": "why"}], "anomalies": [0]}}
+    (run.path / "verdict.json").write_text(json.dumps(verdict))
+    assert read_entry(run).entry.failures[0].title == "crash: bad index"
+    assert "Crash on n1: bad index" in summary(verdict)
+    page = render(run.path).read_text()
+    assert ("Crash on n1" in page, "Node failed" in page, "<b>1</b> node<" in page) == (True, False, True)

@@ -245,7 +245,7 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
     model, verdict = data.model, decode_verdict(data.verdict)
     outcomes = Counter(operation.outcome for operation in model.operations)
     facts = [
-        (f"{outcomes.total():,}", "operations"),
+        (f"{outcomes.total():,}", "operation" if outcomes.total() == 1 else "operations"),
         (f"{outcomes[EventType.OK]:,}", "ok"),
         (f"{outcomes[EventType.FAIL]:,}", "failed"),
         (f"{outcomes[EventType.INFO]:,}", "indeterminate"),
@@ -254,7 +254,8 @@ def _facts(data: RunData) -> list[tuple[str, str]]:
         # The verdict's count leaves out faults that met no traffic. It is preferred, because the banner shows it too.
         effective = sum(each.effective for each in model.faults) if verdict.faults is None else verdict.effective_faults
         facts.append((f"{effective:,} of {len(model.faults):,}", "faults took effect"))
-        facts.append((f"{len(mappings(model.run.get('nodes'))) or '–'}", "nodes"))
+        nodes = len(mappings(model.run.get("nodes")))
+        facts.append((f"{nodes or '–'}", "node" if nodes == 1 else "nodes"))
     if data.timed:
         facts.append((f"{model.end_ns / 1e9:.1f} s", "of history"))
     return facts

@@ -161,7 +161,7 @@ def polls_with_a_stuck_follower(**more):
 
 
 def test_a_replica_that_stays_behind_is_stalled():
-    text = "n2 answered, but applied nothing after 3.0 s, and was 210 entries behind its leader 22 s later"
+    text = "n2 answered, but applied nothing after 3.0 s, and its position was 210 behind its leader's 22 s later"
     assert outcome(check({}, polls=polls_with_a_stuck_follower())) == ("invalid", f"{text} (the limit is 15 s)")
 
 
@@ -187,7 +187,7 @@ def test_a_replica_is_stalled_although_its_leader_is_idle():
             return {"role": "leader", "applied": 50 * min(second, 20)}
         return {"role": "follower", "applied": 50 * min(second, 3) + (second >= 21)}
 
-    assert "849 entries behind" in outcome(check({}, kill(4, 20), polls=polls_of(status)))[1]
+    assert "position was 849 behind" in outcome(check({}, kill(4, 20), polls=polls_of(status)))[1]
 
 
 def test_overload_at_another_time_excuses_no_stall():

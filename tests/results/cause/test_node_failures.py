@@ -70,11 +70,11 @@ def test_the_last_response_and_the_first_crash_are_the_true_ones(seed, redirects
 @pytest.mark.parametrize(
     ("lives", "reads", "title", "event"),
     [
-        ([(0, 1000, 1)], [500], "n1 crashed", "1.00 s n1 crashed"),
-        ([(0, 1000, 137), (2000, 2500, 1)], [500], "n1 crashed", "2.50 s n1 crashed"),
+        ([(0, 1000, 1)], [500], "Crash on n1", "1.00 s n1 crashed"),
+        ([(0, 1000, 137), (2000, 2500, 1)], [500], "Crash on n1", "2.50 s n1 crashed"),
         ([(0, 1000, 1), (2000, 2500, 1)], [500], "n1 cannot restart", "1.00 s n1 crashed, the first of at least 2"),
-        ([(0, 1000, 1), (2000, 2500, 1)], [500, 4000], "n1 crashed", "1.00 s n1 crashed, the first of at least 2"),
-        ([(0, 1000, 1), (2000, 9000, 1)], [500, 8000], "n1 crashed", "9.00 s n1 crashed"),
+        ([(0, 1000, 1), (2000, 2500, 1)], [500, 4000], "Crash on n1", "1.00 s n1 crashed, the first of at least 2"),
+        ([(0, 1000, 1), (2000, 9000, 1)], [500, 8000], "Crash on n1", "9.00 s n1 crashed"),
     ],
 )
 def test_a_server_cannot_restart_only_if_it_never_served_again(lives, reads, title, event):
@@ -84,7 +84,7 @@ def test_a_server_cannot_restart_only_if_it_never_served_again(lives, reads, tit
     assert found.events[-1].as_event().startswith(event)
 
 
-@pytest.mark.parametrize(("polls", "title"), [([2400, 8400], "n1 cannot restart"), ([2400, 5000, 8400], "n1 crashed")])
+@pytest.mark.parametrize(("polls", "title"), [([2400, 8400], "n1 cannot restart"), ([2400, 5000, 8400], "Crash on n1")])
 def test_a_status_that_answers_while_the_server_loads_is_no_recovery(polls, title):
     [found] = headlines(explain([(0, 1000, 137), (2000, 2500, 1), (4000, 8500, 1)], [read(500)], polls=polls))
     assert found.title == title
@@ -148,7 +148,7 @@ def test_stored_crashes_match_those_of_this_release(stored, tonight, matches):
 def test_the_title_of_a_crash_without_an_error_says_how_it_ended():
     assert failure_title(crash("was terminated by signal 11 (SIGSEGV)")) == "crash: terminated by signal 11 (SIGSEGV)"
     [found] = headlines(explain([(0, 1000, 7)], [read(500)], log=["serving"]))
-    assert found.sentence == 'n1 crashed: it exited with code 7 after logging "serving"'
+    assert found.sentence == 'Crash on n1: it exited with code 7 after logging "serving"'
     [found] = headlines(explain([(0, 1000, 139)], [read(500)], log=["serving"]))
     assert found.text == "it was terminated by signal 11 (SIGSEGV)"
 
@@ -338,4 +338,4 @@ def test_a_fault_that_was_never_confirmed_is_no_fact():
 
 def test_kills_are_no_crash_loop():
     found = crash_story([read(500)], [], "bye", [(0, 1000, 137), (5000, 6000, 137)])
-    assert (found.title, found.events[-1].as_event()) == ("n1 crashed", "6.00 s n1 crashed")
+    assert (found.title, found.events[-1].as_event()) == ("Crash on n1", "6.00 s n1 crashed")
