@@ -30,7 +30,7 @@ from raftstorm.harness.exploring.real_shrink.candidate import Schedule
 from raftstorm.harness.exploring.real_shrink.recording import main_failure, read_recording
 from raftstorm.harness.exploring.real_shrink.search import STRICT_ONLY, RealShrinker, Shrunk
 from raftstorm.harness.exploring.real_shrink.settings import settings_of
-from raftstorm.harness.exploring.real_shrink.trials import Target, copy_as_run, keep_as_test
+from raftstorm.harness.exploring.real_shrink.trials import Target, copy_as_run
 from raftstorm.harness.exploring.scenario import Scenario
 from raftstorm.harness.exploring.shrink import FailingRun, Shrinker, candidate_runner, capture_failing_run
 from raftstorm.harness.exploring.stored_plan import load_plan
@@ -241,16 +241,7 @@ def shrink_real(
             progress.begin("storing")
             for path in shrunk.example.path.iterdir():  # the files of one failing trial become the new run
                 path.replace(folder.path / path.name)
-            keep_as_test(
-                folder,
-                shrunk.example,
-                shrinker.target,
-                shrunk.rate,
-                shrinker.caveat,
-                best_of=shrunk.best_of,
-                forms=shrunk.needed_forms,
-                standalone=shrunk.standalone,
-            )
+            shrunk.keep_as_test(folder, shrinker.target, shrinker.caveat)
             verdict = check_run(folder)  # the verdict and the report contain the run's path
 
     for other, path in others.items():

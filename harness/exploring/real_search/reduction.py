@@ -42,7 +42,7 @@ from raftstorm.harness.exploring.real_search.trials import RealTrials
 from raftstorm.harness.exploring.real_search.worker import RealTrial, plan_trial
 from raftstorm.harness.exploring.real_shrink.recording import Recording, read_recording
 from raftstorm.harness.exploring.real_shrink.search import RealShrinker
-from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, copy_as_run, keep_as_test
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Target, copy_as_run
 from raftstorm.harness.exploring.search_store import SearchStore
 from raftstorm.harness.exploring.trial import Outcome
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
@@ -239,15 +239,7 @@ class Reducer:
         if shrunk.rate.runs == MEASURED_RUNS and shrunk.rate.failed == 0:  # it had failed only by luck
             return reduction
         with suppress(BadInput, StoreError):  # the journal has the schedule, even if a worker did not return its run
-            keep_as_test(
-                RunFolder(shrunk.example.path),
-                shrunk.example,
-                shrinker.target,
-                shrunk.rate,
-                best_of=shrunk.best_of,
-                forms=shrunk.needed_forms,
-                standalone=shrunk.standalone,
-            )
+            shrunk.keep_as_test(RunFolder(shrunk.example.path), shrinker.target)
         run = str(shrunk.example.path.relative_to(self.store.folder))
         return msgspec.structs.replace(reduction, schedule=short_schedule_of(occurrence, shrunk), run=run)
 

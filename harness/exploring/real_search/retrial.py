@@ -36,11 +36,13 @@ from raftstorm.harness.exploring.real_shrink.trials import (
     keep_as_test,
 )
 from raftstorm.harness.exploring.search_store import EarlierBug, SearchStore, list_searches, open_search
+from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.run.checking.missing_files import parse_metadata
 from raftstorm.harness.run.checking.stored_run import parse_options
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis.expected_patterns import matching_pattern
+from raftstorm.results.analysis.sent_requests import describe_forms
 from raftstorm.results.analysis.transcript import Standalone, standalone_of
 from raftstorm.results.nightly.journal_entry import ShortSchedule
 from raftstorm.results.storage.errors import StoreError
@@ -123,6 +125,10 @@ class Retrial:
 
     def _retry(self, short: ShortSchedule, folder: RunFolder) -> int:
         """Runs a reproducer until it shows its failure. Returns the number of conclusive runs that did not."""
+        allowed = select_forms(self.space.plan.system, self.space.plan.experiment.forms).values()
+        # Its recorded --forms would override `excluded_forms`, and a pass without the form would mean nothing.
+        if left_out := {*(short.failure.forms or short.target.forms)}.difference(*allowed):
+            raise BadInput(f"this search leaves out {describe_forms(sorted(left_out))}")
         target, template, passed = Target(short.target), self._template(folder), 0
         baseline = stored_baseline(folder.run(), "run.json")
         schedule = Schedule(
@@ -146,7 +152,7 @@ class Retrial:
                     short = msgspec.structs.replace(short, failed=short.failed + 1, runs=short.runs + passed + 1)
                     self._keep(trial, short, baseline.best_of if baseline else 1, standalone_of(folder.run()))
                     return passed
-                if outcome.error:  # today's options may rule out a form that it needs
+                if outcome.error:  # today's server may lack a form that it needs
                     return passed
                 passed += not outcome.reasons
             rmtree(path, ignore_errors=True)

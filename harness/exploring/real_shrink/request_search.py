@@ -15,14 +15,25 @@ from msgspec.structs import replace
 
 from raftstorm.checkers.shrinking import minimize
 from raftstorm.harness.exploring.real_shrink.request_guesses import lay_out, with_steps
-from raftstorm.harness.plugins.client import Invocation
-from raftstorm.harness.run.driver.turns import turns_of
+from raftstorm.harness.plugins.client import Invocation, Part
+from raftstorm.harness.run.driver.turns import forms_in, turns_of
 from raftstorm.harness.schedules import Script
 
 T = TypeVar("T")
 
 BLOCKED_S: Final = (0.04, 0.12)
 """A script must fail with each of these limits. With the first alone, a slow response could pass for a blocked one."""
+
+
+def _without_form(operation: Invocation, name: str, *, is_late: bool) -> Invocation:
+    """A plain form may have fewer requests. They take a part's first turns, unless all are moved to its last."""
+    if not any(name in part.forms for part in operation.parts):
+        return operation
+    parts = (
+        Part(turns[-1:] * len(turns) if is_late else turns, tuple(each for each in forms if each != name))
+        for turns, forms in operation.parts
+    )
+    return replace(operation, parts=tuple(parts))
 
 
 class RequestReducer:
@@ -48,6 +59,21 @@ class RequestReducer:
             self._remove_forms(lambda at, part, name: name)
             self._remove_forms(lambda *place: place)
             self._remove_interleaving()
+
+    def needed_forms(self) -> tuple[str, ...]:
+        """Tries again without each remaining form, since one pass may be chance, or be due to another order."""
+        needed = []
+        for name in forms_in(self.smallest):
+            scripts = [
+                self._with(_without_form(each, name, is_late=is_late) for each in self.smallest.operations)
+                for is_late in (True, False)
+            ]
+            if failing := next((each for each in scripts if self._fails(each, max(BLOCKED_S))), None):
+                self._passed.clear()
+                self._accept(failing)
+            else:
+                needed.append(name)
+        return tuple(needed)
 
     def _accept(self, script: Script) -> bool:
         if not script.operations or (name := repr(lay_out(script, 0))) in self._passed:

@@ -41,7 +41,7 @@ from raftstorm.harness.run.config.stated_promises import unawaited_nodes
 from raftstorm.harness.run.driver.interpreter import Interpreter
 from raftstorm.harness.run.driver.recorder import MemoryRecorder
 from raftstorm.harness.run.driver.status_monitor import Monitor
-from raftstorm.harness.run.driver.turns import BLOCKED_S, InTurn, forms_in
+from raftstorm.harness.run.driver.turns import BLOCKED_S, InTurn
 from raftstorm.harness.run.progress import REFRESH_S, Progress
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world.real import RealWorld
@@ -78,7 +78,7 @@ def reduce_requests(
             raise OutOfTime
         return bool(loop.run(cluster.play(lay_out(script, FIRST_KEY + KEYS_PER_TRIAL * cluster.trials), blocked_s)))
 
-    reducer, is_minimal = RequestReducer(fails), False
+    reducer, needed_forms, is_minimal = RequestReducer(fails), tuple[str, ...](), False
     with asyncio.Runner() as loop:
         try:
             loop.run(cluster.start(stack))
@@ -88,7 +88,7 @@ def reduce_requests(
                 if reducer.reproduce([each.guesses() for each in anomalies], lambda: progress.now_s() > until_s):
                     progress.echo(f"it recurs in a script of {plural(len(reducer.smallest.operations), 'operation')}")
                     reducer.reduce()
-                    is_minimal = True
+                    needed_forms, is_minimal = reducer.needed_forms(), True
             script, spent = lay_out(reducer.smallest, 1), f"{progress.now_s() - began_s:.1f} s"
             if not (script.operations and (lines := loop.run(cluster.play(script, BLOCKED_S)))):
                 tried = f"{plural(cluster.trials, 'replay')} that sent its requests one at a time"
@@ -100,7 +100,7 @@ def reduce_requests(
             except Exception as error:  # it calls the user's code, and the script is useful without it
                 progress.echo(f"no standalone program: {mask(plugins.describe(error), foreign=True)}")
                 standalone = Standalone()
-            return Reduced(script, standalone, tuple(forms_in(script)) if is_minimal else (), is_minimal)
+            return Reduced(script, standalone, needed_forms, is_minimal)
         except (RaftstormError, Definite, Indefinite) as error:
             return f"its requests could not be replayed: {str(error).rstrip('.')}"
         finally:

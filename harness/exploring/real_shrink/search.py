@@ -51,10 +51,11 @@ from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.request_trials import CALL_TIMEOUT_S, Reduced, reduce_requests
 from raftstorm.harness.exploring.real_shrink.settings import Setting, options_without
 from raftstorm.harness.exploring.real_shrink.timeline_search import TimelineCandidates
-from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Rate, Target
+from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial, Rate, Target, keep_as_test
 from raftstorm.harness.run.driver.turns import forms_in
 from raftstorm.results.analysis.failure_signature import Harm, harm_of
 from raftstorm.results.analysis.transcript import Standalone
+from raftstorm.results.storage.store import RunFolder
 
 MAX_ATTEMPTS: Final = 4
 """The most trials that a subset of the faults gets."""
@@ -98,6 +99,12 @@ class Shrunk(NamedTuple):
     """The client's forms without each of which trials have passed."""
     standalone: Standalone | None = None
     """Set if the schedule is a script of requests."""
+
+    def keep_as_test(self, folder: RunFolder, target: Target, caveat: str | None = None) -> None:
+        example, rate, forms = self.example, self.rate, self.needed_forms
+        keep_as_test(
+            folder, example, target, rate, caveat, best_of=self.best_of, forms=forms, standalone=self.standalone
+        )
 
 
 def _complexity(result: CandidateTrial) -> tuple[int, bool]:
@@ -184,6 +191,7 @@ class RealShrinker:
                 passed_with_relaxed_power = self._relax_power()
                 self._shorten()
                 self._measure_until_reliable()
+                self._confirm_forms()
                 self._remove_settings()
         except KeyboardInterrupt:
             self._candidate_runner.was_interrupted = True
@@ -327,8 +335,20 @@ class RealShrinker:
         if not forms or accept_any([plain], max(attempts, self.measured_runs - 1)):
             return
         minimize(forms, accept_fewer, empty=False)
-        for name in (kept := self._smallest.used_forms(self.recording)):
-            trials = self._trials_of[replace(start, forms=tuple(each for each in kept if each != name))]
+        self._count_passes_without_forms(self._smallest, new_trials=0)
+
+    def _confirm_forms(self) -> None:
+        """A candidate that was made to fail more often has a rate that says nothing about the earlier passes."""
+        best = self._best_candidate()
+        if self._passes_without and (best != self._smallest or best.varied):
+            self._count_passes_without_forms(best, new_trials=MAX_ATTEMPTS)
+
+    def _count_passes_without_forms(self, candidate: FaultSelection, *, new_trials: int) -> None:
+        self._passes_without.clear()
+        for name in (kept := candidate.used_forms(self.recording)):
+            without = replace(candidate, forms=tuple(each for each in kept if each != name))
+            list(self._candidate_runner.run_in_batches([without] * new_trials))
+            trials = self._trials_of[without]
             if not any(trial.reproductions for trial in trials):
                 self._passes_without[name] = len(_conclusive(trials))
 

@@ -6,8 +6,10 @@ from types import SimpleNamespace
 import pytest
 from msgspec.structs import replace
 
+from raftstorm.client import BadInput, Client, Forms
 from raftstorm.harness.execution.replay.confirmation import Attempt
 from raftstorm.harness.exploring.bugs import list_bugs, waiting_for_reduction
+from raftstorm.harness.exploring.real_search.retrial import Retrial
 from raftstorm.harness.exploring.real_search.strategy import avoided_by
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.results.analysis.expected_patterns import matching_pattern, narrowest_pattern
@@ -33,6 +35,17 @@ def test_a_failure_that_depends_only_on_chance_seldom_blames_a_form():
     recording = dataclasses.replace(RUN, forms=tuple("abcdefgh"), suspect_forms=tuple("abcdefgh"))
     results = [Cluster(lambda schedule: 0.5, recording, seed=seed).shrinker.shrink() for seed in range(20)]
     assert sum(bool(shrunk.needed_forms) for shrunk in results) <= 1
+
+
+@pytest.mark.parametrize(("needed", "least", "most"), [("", 0, 2), ("a", 15, 20)])
+def test_a_form_is_judged_by_the_schedule_whose_rate_was_measured(needed, least, most):
+    def probability(schedule):
+        """The failure is rare until its fault is repeated."""
+        return ({*needed} <= {*schedule.forms}) * (1 - 0.85 ** sum(each.kind == "h" for each in schedule.script.faults))
+
+    recording = dataclasses.replace(RUN, forms=("a",), suspect_forms=("a",))
+    results = [Cluster(probability, recording, seed=seed, budget_s=20_000).shrinker.shrink() for seed in range(20)]
+    assert least <= sum(bool(shrunk and shrunk.needed_forms) for shrunk in results) <= most
 
 
 def needing(used, needed, after="kill"):
@@ -87,3 +100,11 @@ def test_a_search_avoids_the_form_of_a_known_bug_and_not_its_workload():
 def test_a_run_without_the_needed_form_does_not_confirm_a_fix():
     baseline = SimpleNamespace(sighting=Sighting(needing("a", "a").schedule.failure))
     assert Attempt(None, [], {}, promises={}, forms=("b",)).omission(baseline) == "the form a did not run"
+
+
+@pytest.mark.parametrize(("excluded", "option"), [(["a"], ()), ([], ("-a",)), ([], ("b",))])
+def test_the_reproducer_of_the_last_search_is_not_run_if_its_form_is_now_left_out(excluded, option):
+    client = type("Own", (Client,), {"writes": Forms(["plain", "a", "b"]), "excluded_forms": excluded})
+    plan = SimpleNamespace(system=SimpleNamespace(client=client), experiment=Experiment(forms=option))
+    with pytest.raises(BadInput, match="leaves out the form a"):
+        Retrial(SimpleNamespace(plan=plan), None, None, None)._retry(needing("a", "a").schedule, None)

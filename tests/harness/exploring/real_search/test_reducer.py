@@ -12,7 +12,7 @@ from raftstorm.harness.execution.batch.progress import BatchProgress
 from raftstorm.harness.exploring.bugs import Reduction
 from raftstorm.harness.exploring.real_search import reduction
 from raftstorm.harness.exploring.real_search.reduction import Reducer
-from raftstorm.harness.exploring.real_shrink import trials
+from raftstorm.harness.exploring.real_shrink import search, trials
 from raftstorm.harness.exploring.real_shrink.recording import Recording
 from raftstorm.harness.exploring.real_shrink.search import Rate
 from raftstorm.harness.exploring.real_shrink.trials import FinishedTrial
@@ -145,14 +145,12 @@ def test_a_schedule_and_its_run_are_kept_unless_it_never_failed_again(
     def shrink():
         for name in ("trial-1", "trial-2"):
             (folder / name).mkdir(parents=True)
-        return SimpleNamespace(
-            rate=rate, best_of=1, needed_forms=(), standalone=None, example=SimpleNamespace(path=folder / "trial-2")
-        )
+        return search.Shrunk(None, rate, SimpleNamespace(path=folder / "trial-2"), [], False)
 
     schedule = ShortSchedule(failure=lost().failure, text="", options={}, size="", failed=rate.failed, runs=rate.runs)
     reproducers = []
     monkeypatch.setattr(reduction, "short_schedule_of", lambda *_: schedule)
-    monkeypatch.setattr(reduction, "keep_as_test", lambda run, *_, **__: reproducers.append(run.path.name))
+    monkeypatch.setattr(search, "keep_as_test", lambda run, *_, **__: reproducers.append(run.path.name))
     shrinker.return_value.shrink = shrink
     reducer.progress.interrupted = lambda: is_interrupted
     reduce(reducer, lost())

@@ -101,6 +101,27 @@ def test_only_what_the_failure_needs_remains():
     ]
 
 
+def test_a_form_that_only_delays_a_request_is_not_needed():
+    def fails(script, blocked_s):
+        """A scan fails after the write. If it is prepared, its second request executes it."""
+        parts = {op.value[0][0]: op.parts[1] for op in script.operations}
+        read = parts.get("r", Part())
+        return "w" in parts and "scan" in read.forms and read.turns["prepared" in read.forms] > parts["w"].turns[0]
+
+    read = Invocation(f="txn", value=[["r", "k1", None]], parts=(Part((1,)), Part((2, 9), ("prepared", "scan"))))
+    reducer = RequestReducer(fails)
+    reducer.smallest = Script(operations=(read, txn((5, "w", "k1"))))
+    assert (reducer.needed_forms(), forms_in(reducer.smallest)) == (("scan",), ["scan"])
+
+
+def test_one_pass_by_chance_does_not_make_a_form_needed():
+    results_without = iter([False])
+    reducer = RequestReducer(lambda script, _: bool(forms_in(script)) or next(results_without, True))
+    reducer.smallest = Script(operations=(txn((5, "r", "k1", "scan")),))
+    reducer.reduce()
+    assert (reducer.needed_forms(), forms_in(reducer.smallest)) == ((), [])
+
+
 @pytest.mark.parametrize(("form", "threads", "message"), [("join", 2, "form 'scan'"), ("scan", 1, "--concurrency 2")])
 def test_a_script_is_refused_unless_it_can_be_played_as_written(form, threads, message):
     script = lay_out(Script(operations=(txn((1, "r", "k1", "scan"), (9, "r", "k1")), txn((5, "w", "k1")))), 1)
