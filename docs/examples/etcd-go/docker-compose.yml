@@ -23,5 +23,5 @@ services:
     <<: *etcd
     command: --name etcd3 --advertise-client-urls http://etcd3:2379 --initial-advertise-peer-urls http://etcd3:2380
   client:
-    build: {context: ., args: [BASE]}
+    build: {context: ., args: ["BASE=${BASE:-debian:bookworm-slim}"]}
     command: etcd1:2379 etcd2:2379 etcd3:2379

@@ -2,7 +2,7 @@
 # starts. galera1 forms the cluster on its first start.
 x-galera: &galera
   image: example-galera
-  build: {context: ., args: [BASE]}
+  build: {context: ., args: ["BASE=${BASE:-debian:bookworm-slim}"]}
   command: sh -c 'if [ -e /data/grastate.dat ]; then start=$$(galera_recovery);
     elif [ $$HOSTNAME = galera1 ]; then start=--wsrep-new-cluster; fi;
     exec mariadbd --wsrep-node-address=$$(hostname -i) $$start'

@@ -1,7 +1,7 @@
 # An order service with an outbox, a worker that charges the orders, and a stub of the payment provider.
 x-image: &image
   image: example-orders
-  build: {context: app, args: [BASE]}
+  build: {context: app, args: ["BASE=${BASE:-debian:bookworm-slim}"]}
 
 services:
   api:

@@ -3,7 +3,7 @@
 #   $PATRONI_PREFIX/bin/pip install "patroni[etcd3,psycopg3]"
 x-image: &image
   image: example-patroni
-  build: {context: ../patroni, args: [BASE]}
+  build: {context: ../patroni, args: ["BASE=${BASE:-debian:bookworm-slim}"]}
   volumes: [/data]
 
 x-etcd: &etcd

@@ -1,7 +1,7 @@
 # PostgreSQL with asynchronous replication. Patroni elects the primary through a lock in etcd.
 x-image: &image
   image: example-patroni
-  build: {context: ., args: [BASE]}
+  build: {context: ., args: ["BASE=${BASE:-debian:bookworm-slim}"]}
   volumes: [/data]
 
 x-etcd: &etcd

@@ -1,7 +1,7 @@
 # A PostgreSQL primary, pg1, and a synchronous standby. There is no failover.
 x-pg: &pg
   image: example-patroni  # only its PostgreSQL is used
-  build: {context: ../patroni, args: [BASE]}
+  build: {context: ../patroni, args: ["BASE=${BASE:-debian:bookworm-slim}"]}
   environment: {PGDATA: /data/postgresql}
   volumes: [/data]
   expose: [5432]

@@ -1,7 +1,7 @@
 # Three machines, each with a Redis server and a Sentinel. Every write is synced to disk before it is acknowledged.
 x-image: &image
   image: example-redis
-  build: {context: ., args: [BASE]}
+  build: {context: ., args: ["BASE=${BASE:-debian:bookworm-slim}"]}
   volumes: [/data]
 
 x-replica: &replica

@@ -1,7 +1,7 @@
 # Three shards, each with a primary and a replica. Every write is synced to disk before it is acknowledged.
 x-image: &image
   image: example-valkey
-  build: {context: ., args: [BASE]}
+  build: {context: ., args: ["BASE=${BASE:-debian:bookworm-slim}"]}
 
 x-node: &node
   <<: *image

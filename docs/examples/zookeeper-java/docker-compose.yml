@@ -14,7 +14,7 @@ x-config: &config |
 
 x-node: &node
   image: example-zookeeper
-  build: {context: ../zookeeper, args: [BASE]}
+  build: {context: ../zookeeper, args: ["BASE=${BASE:-debian:bookworm-slim}"]}
   expose: [2181]
   volumes: [/data]
 
@@ -23,4 +23,4 @@ services:
   zk2: {<<: *node, environment: {MY_ID: 2, CONFIG: *config}}
   zk3: {<<: *node, environment: {MY_ID: 3, CONFIG: *config}}
   client:
-    build: {context: ., args: [BASE]}
+    build: {context: ., args: ["BASE=${BASE:-debian:bookworm-slim}"]}

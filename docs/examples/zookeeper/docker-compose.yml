@@ -14,7 +14,7 @@ x-config: &config |
 
 x-node: &node
   image: example-zookeeper
-  build: {context: ., args: [BASE]}
+  build: {context: ., args: ["BASE=${BASE:-debian:bookworm-slim}"]}
   expose: [2181]
   volumes: [/data]
 

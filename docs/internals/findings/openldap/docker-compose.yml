@@ -1,7 +1,7 @@
 # Three OpenLDAP providers that replicate to each other. Each accepts writes, and resynchronizes after any downtime.
 x-ldap: &ldap
   image: finding-openldap
-  build: {context: ../unstable, args: [BASE, PACKAGES=slapd]}
+  build: {context: ../unstable, args: ["BASE=${BASE:-debian:bookworm-slim}", PACKAGES=slapd]}
   command: sh /start.sh
   ulimits: {nofile: 1024}
   volumes: [/data, "./start.sh:/start.sh:ro"]

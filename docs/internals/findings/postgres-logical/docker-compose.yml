@@ -1,7 +1,7 @@
 # PgBouncer in front of a publisher, whose changes a subscriber applies once each and in commit order.
 x-image: &image
   image: finding-postgres
-  build: {context: ../unstable, args: [BASE, PACKAGES=postgresql-18 pgbouncer]}
+  build: {context: ../unstable, args: ["BASE=${BASE:-debian:bookworm-slim}", PACKAGES=postgresql-18 pgbouncer]}
   user: postgres
 x-postgres: &postgres
   <<: *image

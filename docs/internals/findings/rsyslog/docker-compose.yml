@@ -1,7 +1,7 @@
 # rsyslog receives messages by RELP, stores them in a synced disk queue, and forwards them by RELP.
 x-image: &image
   image: finding-rsyslog
-  build: {context: ../unstable, args: [BASE, PACKAGES=rsyslog rsyslog-relp]}
+  build: {context: ../unstable, args: ["BASE=${BASE:-debian:bookworm-slim}", PACKAGES=rsyslog rsyslog-relp]}
 
 services:
   relay:

@@ -1,7 +1,7 @@
 # An application writes a log file, and syslog-ng ships it to an HTTP sink through a reliable disk buffer.
 x-image: &image
   image: finding-syslog-ng
-  build: {context: ../unstable, args: [BASE, PACKAGES=syslog-ng-core syslog-ng-mod-http]}
+  build: {context: ../unstable, args: ["BASE=${BASE:-debian:bookworm-slim}", PACKAGES=syslog-ng-core syslog-ng-mod-http]}
 
 services:
   app:
