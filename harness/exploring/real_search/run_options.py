@@ -181,10 +181,10 @@ def _extra_shapes(shapes: Iterable[str]) -> list[str]:
     return [shape for shape in shapes if shape not in USUAL_SHAPES]
 
 
-def choose_load_shapes(context: RunContext, usage: Usage) -> list[str]:
+def choose_load_shapes(context: RunContext, usage: Usage, *, is_steady: bool = False) -> list[str]:
     """Returns the usual shapes, and the extra shape that has run with the fewest of this run's families."""
     supported = supported_load_shapes(context.space.plan.system)
-    if context.background.is_limited or context.background.is_idle:  # such a background sets the rate itself
+    if is_steady or context.background.is_limited or context.background.is_idle:  # those backgrounds set the rate
         supported.remove(BURSTS)
     extras = [NO_EXTRA_SHAPE, *_extra_shapes(supported)]
     extra = min(extras, key=lambda shape: (len(usage.covered_families[shape]), usage.scores[shape]))

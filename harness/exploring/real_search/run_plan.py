@@ -60,6 +60,8 @@ FORM_SHARES: Final = (1.0, 0.7, 0.4, 0.7, 0.2)
 LENGTH_S: Final = (25.0, 80.0)
 FAILOVERS_PER_RUN: Final = 15
 """A run is planned to last as long as this many failovers, within LENGTH_S. Its schedule ends it."""
+MIN_FAILOVERS_PER_RUN: Final = 8
+"""This many failovers take precedence over LENGTH_S, or a slow system would start a cluster for each episode."""
 EARLY_RUNS: Final = 4
 """These runs are short and simple, so that they report a shallow bug soon."""
 LENGTH_IN_OVERHEADS: Final = (2, 5)
@@ -114,7 +116,7 @@ class NextRun:
             choices |= self._unless_given({"final-restart": False})
         script = self._compile(episodes, context, limit_s)
 
-        choices |= self._workloads_and_shapes(episodes, context)
+        choices |= self._workloads_and_shapes(episodes, context, is_calibration=bool(calibration))
         choices |= self._forms(choices, context.avoided, stream(seed, "forms"), self.number)
         choices["nemesis"] = list(script.kinds or self.space.kinds)
         return RealTrial(
@@ -271,7 +273,7 @@ class NextRun:
         shortest_s, longest_s = LENGTH_S
         if self.running and not observed(self.finished):  # starting and ending a run may turn out to take long
             wanted_s = longest_s
-        length_s = min(max(shortest_s, wanted_s), longest_s)
+        length_s = min(max(shortest_s, wanted_s), max(longest_s, MIN_FAILOVERS_PER_RUN * timing.failover_s))
         if available_s < length_s + 2 * self.overhead_s:  # a further run would do little but start and end
             length_s = available_s
         limit_s = min(LIMIT_IN_LENGTHS * length_s, available_s)
@@ -285,15 +287,18 @@ class NextRun:
         script = compile_episodes(episodes, context.timing.ready, limit_s, throughout=latency)
         return script.with_power_semantics(strict=(self.number + 1) % STRICT_POWER_EVERY == 0)
 
-    def _workloads_and_shapes(self, episodes: Sequence[Episode], context: RunContext) -> dict[str, Any]:
+    def _workloads_and_shapes(
+        self, episodes: Sequence[Episode], context: RunContext, *, is_calibration: bool
+    ) -> dict[str, Any]:
         usage = run_options.Usage({episode.family for episode in episodes})
         for outcome in self.finished:
             if outcome.reach:
                 usage.add_run(outcome.choices, {episode.family for episode in outcome.reach.episodes})
         for trial in self.running:
             usage.add_run(trial.choices, {episode.family for episode in trial.episodes})
-        shapes = self._unless_given({"load-shape": run_options.choose_load_shapes(context, usage)})
-        return {"workload": run_options.choose_workloads(context, usage), **shapes}
+        # No failover is measured across a pause of the load, and a slow one always meets one.
+        shapes = run_options.choose_load_shapes(context, usage, is_steady=is_calibration)
+        return {"workload": run_options.choose_workloads(context, usage), **self._unless_given({"load-shape": shapes})}
 
 
 def _may_have_polled_leader(context: RunContext) -> bool:

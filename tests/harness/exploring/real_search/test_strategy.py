@@ -9,8 +9,8 @@ import pytest
 
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.real_search import run_options, strategy
 from raftstorm.harness.exploring.real_search import space as real_space
-from raftstorm.harness.exploring.real_search import strategy
 from raftstorm.harness.exploring.real_search.log_events import log_event
 from raftstorm.harness.exploring.real_search.reach import Reach
 from raftstorm.harness.exploring.real_search.run_context import exact, strike, trigger
@@ -279,3 +279,15 @@ def test_a_stated_isolation_level_gets_runs_at_full_load_without_faults(options,
     second = RealStrategy(space, [msgspec.structs.replace(first, wall_s=30)]).trial(1, 101)
     load = second.choices["rate"], second.choices["workload"], bool(second.script.faults)
     assert (load == (0, ["append"], False)) == has_contention
+
+
+def test_a_calibration_has_no_bursts_whose_pauses_would_hide_a_slow_failover(monkeypatch):
+    space, choices = space_of(), {"load-shape": []}
+    monkeypatch.setattr(run_options, "supported_load_shapes", lambda system: ["bursts"])
+    second = after(space, choices=choices, failovers_s=(), unanswered_s=(15,))
+    assert (second.calibrates, second.choices["load-shape"]) == (True, [])
+
+
+def test_a_run_has_time_for_several_slow_failovers():
+    fast, slow = (after(space_of(), 5, failovers_s=(seconds,)).choices["time-limit"] for seconds in (2, 25))
+    assert fast <= 120 < 8 * 25 <= slow
