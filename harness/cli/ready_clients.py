@@ -96,7 +96,7 @@ def subclass_of(
     settings = _settings_text(project, topology.client_nodes)
 
     def setting(name: str) -> str | None:
-        values = re.findall(rf"""(?:^|[\s="']|--){name}[ =]+["']?([\w-]+)""", settings)
+        values = re.findall(rf"""(?:^|[\s="']|--){name}[ =:]+["']?([\w-]+)""", settings)
         return values[-1] if values else None
 
     warnings = list(client.warnings(setting, len(topology.client_nodes) > 1))

@@ -140,7 +140,6 @@ class Postgres(SQL):
         try:
             self.execute("begin isolation level " + ("repeatable read" if on_replica else f"{level}, read write"))
         except Unsupported:  # that is how a standby rejects it
-            self.query("rollback")
             if self.is_replica():
                 raise NotLeader("standby") from None
             raise

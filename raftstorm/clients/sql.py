@@ -226,8 +226,8 @@ class SQL(Client):
     def transaction(self, mode: str = LINEARIZABLE) -> Iterator[None]:
         self._is_prepared, self._pause_s = self.sending(), self.pacing()
         self.start_session()
+        self.begin(on_replica=mode != LINEARIZABLE)
         try:
-            self.begin(on_replica=mode != LINEARIZABLE)
             yield
             self.execute(COMMIT)
         except Definite:

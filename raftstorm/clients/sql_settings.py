@@ -16,7 +16,7 @@ def postgres_limits(setting: Setting, is_replicated: bool) -> Iterator[str]:
         yield "With fsync off, a power failure may lose commits by design."
     if setting("synchronous_commit") in _OFF:
         yield "With synchronous_commit off, a crash may lose commits by design."
-    if is_replicated and not setting("synchronous_standby_names"):
+    if is_replicated and not setting("synchronous_standby_names") and setting("synchronous_mode") in (None, *_OFF):
         yield _ASYNCHRONOUS.format("consensus, synchronous_standby_names or Patroni's synchronous_mode")
 
 

@@ -17,6 +17,7 @@ from raftstorm.harness.plugins.forms import Call, FormChooser, families_of, sele
 from raftstorm.harness.plugins.workload import WorkloadOptions
 from raftstorm.workloads.append import WORKLOAD as APPEND
 from tests.clients.sql_servers import MARIADB, POSTGRES, MariaDBServer, PostgresServer
+from tests.end_to_end.processes import run as run_command
 from tests.paths import manual_page
 
 needs_postgres = pytest.mark.skipif(not POSTGRES, reason="PostgreSQL is not installed")
@@ -156,3 +157,24 @@ def test_keys_of_transactions_follow_ops_per_key_only_on_real_nodes():
         return APPEND.generator(WorkloadOptions(**options), 1).writes_per_key
 
     assert [lifetime(ops_per_key=25), *(lifetime(nodes=["n1"], ops_per_key=n) for n in (25, 300))] == [48, 4, 48]
+
+
+def test_a_standby_that_rejects_a_transaction_gets_no_rollback():
+    def standby(statement):
+        assert statement != "rollback"  # which it would log as a warning
+        if statement.startswith("begin"):
+            raise psycopg.errors.FeatureNotSupported("no")
+        return [[True]]
+
+    with pytest.raises(NotLeader):
+        scripted(Postgres, standby).read("r1")
+
+
+@pytest.mark.docker
+@pytest.mark.parametrize(("mode", "warns"), [("quorum", False), ("false", True)])
+def test_init_reads_the_settings_of_a_mounted_yaml_file(mode, warns, tmp_path):
+    (tmp_path / "p.yml").write_text(f"dcs:\n  synchronous_mode: {mode}\n")
+    service = "{image: patroni, expose: [5432], volumes: ['./p.yml:/p.yml:ro']}"
+    (tmp_path / "c.yml").write_text(f"services: {{pg1: {service}, pg2: {service}}}")
+    code, out, err = run_command(tmp_path, "init", "--compose", "c.yml")
+    assert (code, "asynchronous" in out) == (0, warns), err
