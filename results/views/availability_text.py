@@ -49,7 +49,7 @@ def time_text(time_ms: float | None, missing: str = "never") -> str:
 
 def median_and_max(times: Quantiles) -> str:
     """Formats the median and the maximum as "12 ms, 1.05 s"."""
-    return "never" if times.p50 is None else f"{time_text(times.p50)}, {time_text(times.max)}"
+    return "not seen" if times.p50 is None else f"{time_text(times.p50)}, {time_text(times.max)}"
 
 
 def failover_text(measured: Availability) -> str:
