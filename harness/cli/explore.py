@@ -40,6 +40,7 @@ from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.config.validation import check_expected
 from raftstorm.harness.run.stored_code import require_trusted
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options
 
 DEFAULT_MINUTES: Final = 10.0
@@ -191,10 +192,15 @@ def _resumed_options(store: SearchStore, given: Mapping[str, Any], *, from_file:
     The user may repeat those that name code or hosts, such as --system, and must if the search is from elsewhere."""
     stored = normalize(store.settings.options)
     repeatable = explicit_options(stored)
+    secrets = secret_parameters(stored, given.get("param", ()))
     if not from_file:  # a file may repeat the other options, since it usually is the one that started the search
         others = {key: given[key] for key in given if key not in repeatable}
+        if secrets and secrets == list(given["param"]):
+            del others["param"]
         _reject_if_given(others, "--resume, which keeps the original options")
     require_trusted(stored, given, store.origin)
+    if secrets:
+        stored["param"] = [*stored["param"], *secrets]  # the last setting of a name counts
     return stored | {key: given[key] for key in repeatable if key in given}
 
 

@@ -21,6 +21,7 @@ from raftstorm.harness.errors import BadInput
 from raftstorm.harness.execution.dispatch import prepare_plan
 from raftstorm.harness.exploring.trial import DEFAULTS, Outcome
 from raftstorm.harness.plugins.declarations import setting_text
+from raftstorm.harness.plugins.forms import select_forms
 from raftstorm.harness.plugins.system import traits
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
 from raftstorm.harness.run.config.plan import Plan
@@ -78,6 +79,8 @@ class Cell:
     search: Search | None = None
     choices: frozenset[str] = frozenset()
     """The parts that the name would have if all of them varied."""
+    forms: frozenset[str] = frozenset()
+    """The client's forms that the cell allows."""
 
 
 def min_duration_s(experiment: Experiment) -> float:
@@ -177,7 +180,10 @@ def _create_cell(name: str, table: Mapping[str, Any], folder: Path, canary: bool
         return Cell(name, experiment, plan.script, runs, seed, canary, source_error)
     if not canary and (own := _node_in_checkout(plan, folder)):
         return _create_cell(name, {**table, "node-source": os.path.relpath(own, folder.resolve())}, folder, canary)
-    return Cell(name, plan.experiment, plan.script, runs, seed, canary, inputs=tuple(plan.backend.inputs()))
+    forms = frozenset[str]().union(*select_forms(plan.system, plan.experiment.forms).values())
+    return Cell(
+        name, plan.experiment, plan.script, runs, seed, canary, inputs=tuple(plan.backend.inputs()), forms=forms
+    )
 
 
 def _node_in_checkout(plan: Plan, folder: Path) -> Path | None:

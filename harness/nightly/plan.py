@@ -52,6 +52,8 @@ class PlannedRun:
     keep_valid: bool = False
     stored_failures: frozenset[tuple[str, ...]] = frozenset()
     """The group keys of failures that already have a stored run. A simulation that shows no others is not stored."""
+    forms: frozenset[str] = frozenset()
+    """The client's forms that the cell allows."""
 
     @property
     def seed(self) -> int:
@@ -124,6 +126,7 @@ def plan_runs(cells: Sequence[Cell], nightly_seed: int, shard: Shard, folder: Pa
             source_error=cell.source_error,
             search=cell.search,
             expectation=cell.expectation,
+            forms=cell.forms,
         )
 
     runs = [create(cell, number) for cell in cells for number in range(cell.runs)]

@@ -59,6 +59,7 @@ from raftstorm.harness.run.config.experiment import OPTIONS, option_flags, to_fl
 from raftstorm.python_child import python_argv
 from raftstorm.results.nightly.journal_entry import JournalEntry, Outcome
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping, plain
@@ -116,6 +117,11 @@ def _timeout_s(run: PlannedRun) -> float:
 
 
 # The child process.
+
+
+def secret_flags(stored_options: Mapping[str, Any], run: PlannedRun) -> list[str]:
+    """A child that reads stored options needs the cell's secret parameters again."""
+    return [f"--param={each}" for each in secret_parameters(stored_options, run.experiment.param)]
 
 
 def run_child(arguments: Sequence[str], should_abort: Callable[[], bool]) -> ChildResult:
@@ -273,7 +279,8 @@ def _prepare_search(run: PlannedRun, search: Search) -> list[str]:
             reductions.append(Reduction(source=CARRIED_OVER, failure=schedule.failure, schedule=schedule))
     flags = {"resume": store.folder, "minutes": f"{search.seconds / 60:.3f}", **explicit_options(options)}
     keep_going = [] if search.is_for_bisection else ["--keep-going"]  # a bisection needs only one failure
-    return ["explore", *keep_going, *(f"--{name}={value}" for name, value in flags.items())]
+    secrets = secret_flags(open_search(store.folder).settings.options, run)
+    return ["explore", *keep_going, *(f"--{name}={value}" for name, value in flags.items()), *secrets]
 
 
 def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:

@@ -176,7 +176,8 @@ def short_schedules(
         has_later_schedule = any(entry.replays(schedule.group) for _, schedule in latest)
         if entry.schedule and entry.cell in templates and not has_later_schedule:
             latest.append((templates[entry.cell], entry.schedule))
-    return latest
+    # A schedule's own --forms would bring back a form that the cell now leaves out.
+    return [(run, each) for run, each in latest if run.forms.issuperset(each.target.failure.forms or each.target.forms)]
 
 
 def further_run(

@@ -22,11 +22,12 @@ from raftstorm.harness.execution.replay.confirmation import violated_promises
 from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.exploring.scenario import ScenarioSize
 from raftstorm.harness.nightly.plan import PlannedRun
-from raftstorm.harness.nightly.real_run import ChildResult, run_child, stored_entry
+from raftstorm.harness.nightly.real_run import ChildResult, run_child, secret_flags, stored_entry
 from raftstorm.harness.run.config.experiment import OPTIONS, Experiment
 from raftstorm.results.analysis.failure_signature import DELETED_VALUE, FailureGroup, failure_groups
 from raftstorm.results.nightly.journal_entry import JournalEntry, ShortSchedule, run_id
 from raftstorm.results.nightly.reader import SHRUNK, NightlyResult
+from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import NOT_REPLAYED, explicit_options
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 
@@ -72,7 +73,9 @@ def _shrink(folder: Path, entry: JournalEntry, progress: BatchProgress) -> Journ
     return msgspec.structs.replace(entry, run=f"{FOLDER}/{target.name}", command=response["command"], shrunk_size=size)
 
 
-def _run_shrink(source: RunFolder, target: RunFolder, minutes: float, progress: BatchProgress) -> ChildResult:
+def _run_shrink(
+    source: RunFolder, target: RunFolder, minutes: float, progress: BatchProgress, *more: str
+) -> ChildResult:
     def should_abort() -> bool:
         progress.refresh()
         return progress.interrupted()
@@ -80,7 +83,7 @@ def _run_shrink(source: RunFolder, target: RunFolder, minutes: float, progress: 
     options = {"results": str(target.path.parent), "name": target.name, "minutes": f"{minutes:.3f}"}
     options |= explicit_options(source.run()["options"])
     flags = [word for name, value in options.items() for word in (f"--{name}", value)]
-    return run_child(["shrink", str(source.path), *flags], should_abort)
+    return run_child(["shrink", str(source.path), *flags, *more], should_abort)
 
 
 def find_short_schedule(
@@ -94,7 +97,7 @@ def find_short_schedule(
         return "`raftstorm shrink` would keep another failure of its run"
     target = RunFolder(run.folder)
     minutes = min(MAX_MINUTES_PER_REAL_RUN, progress.time_left_s() / 2 / 60)  # the other half is left for bisection
-    child = _run_shrink(source, target, minutes, progress)
+    child = _run_shrink(source, target, minutes, progress, *secret_flags(source.run()["options"], run))
     if child.exit_code != 0:
         return _why_not_shrunk(child)
     response = msgspec.json.decode(child.last_output, type=dict[str, Any])
@@ -134,8 +137,16 @@ def options_of(shrunk: RunFolder, run: PlannedRun) -> dict[str, Any]:
     """Returns the seed of a shrunk run, and its options that differ from those of a cell's run."""
     cell_options = run.experiment.stored_options()
     options = msgspec.convert(shrunk.run()["options"], Experiment).stored_options()
+    if _parameters(options, run) == tuple(run.experiment.param):  # a mask is no difference
+        del options["param"]
     changed = {name: value for name, value in options.items() if value != cell_options[name]}
     return _allowed_in_schedule(changed) | {"seed": options["seed"]}
+
+
+def _parameters(options: dict[str, Any], run: PlannedRun) -> tuple[str, ...]:
+    """Returns the stored parameters, with the cell's secrets in place of their masks."""
+    settings = (*options["param"], *secret_parameters(options, run.experiment.param))
+    return tuple({each.partition("=")[0]: each for each in settings}.values())
 
 
 def _allowed_in_schedule(options: dict[str, Any]) -> dict[str, Any]:
@@ -151,5 +162,6 @@ def replay_of(run: PlannedRun, schedule: ShortSchedule) -> PlannedRun:
         make_folder(file.parent)
         write_atomically(file, schedule.text.encode())
     options = msgspec.to_builtins(run.experiment) | _allowed_in_schedule(schedule.options)
+    options["param"] = _parameters(options, run)
     options["schedule"] = str(file) if schedule.text else None
     return replace(run, experiment=msgspec.convert(options, Experiment), schedule=schedule, search=None)

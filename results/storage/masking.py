@@ -11,9 +11,9 @@ import html
 import json
 import os
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from functools import cache
-from typing import AnyStr, Final
+from typing import Any, AnyStr, Final
 from urllib.parse import quote, quote_plus, unquote
 
 from raftstorm.results.storage.errors import StoreError
@@ -163,6 +163,12 @@ def mask_settings(
                 position, found_values[found["value"]] = found.end(), name
         text = "".join(parts) + text[position:]
     return mask(_OTHER_PASSWORD.sub(r"\1[masked password]", text), foreign=True)
+
+
+def secret_parameters(stored_options: Mapping[str, Any], given: Iterable[str]) -> list[str]:
+    """Returns those of the `given` NAME=VALUE settings that the stored options have only in masked form."""
+    names = {each.partition("=")[0] for each in map(str, stored_options.get("param") or ()) if _MASK.search(each)}
+    return [each for each in given if each.partition("=")[0] in names]
 
 
 def looks_secret(name: str) -> bool:

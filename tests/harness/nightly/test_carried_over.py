@@ -1,0 +1,54 @@
+"""What a night stores follows the cell's present secrets and forms."""
+
+from types import SimpleNamespace
+
+import pytest
+from msgspec.structs import replace
+
+from raftstorm.harness.cli import explore
+from raftstorm.harness.errors import BadInput
+from raftstorm.harness.exploring.search_store import open_search
+from raftstorm.harness.nightly import real_run, shrinking
+from raftstorm.harness.nightly.matrix import Search
+from raftstorm.harness.nightly.plan import PlannedRun
+from raftstorm.harness.nightly.session import short_schedules
+from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.results.storage import masking
+from tests.harness.exploring.test_forms import needing
+
+SECRET, MASKED = "password=opensesame78", "password=[masked password]"
+SCHEDULE = needing("a", "a").schedule
+
+
+@pytest.fixture
+def run(tmp_path):
+    return PlannedRun("c", 0, Experiment(param=("size=1", SECRET), seed=1, name="c-0", results=str(tmp_path)))
+
+
+def test_a_search_cell_gets_its_secret_parameters(run, monkeypatch, tmp_path):
+    secrets = masking.Secrets()
+    secrets.add_parameter(*SECRET.split("="))
+    monkeypatch.setattr(masking, "known_secrets", lambda: secrets)
+    assert real_run._prepare_search(run, Search(60, frozenset({"param"})))[-1] == f"--param={SECRET}"
+    store = open_search(tmp_path / "c-0-search")
+    assert explore._resumed_options(store, {"param": [SECRET]}, from_file=False)["param"] == ["size=1", MASKED, SECRET]
+    with pytest.raises(BadInput, match="keeps the original options"):
+        explore._resumed_options(store, {"param": [SECRET, "size=2"]}, from_file=False)
+
+
+@pytest.mark.parametrize("size", ["size=1", "size=2"])
+def test_shrinking_and_its_replays_get_the_secret_parameters(run, size, monkeypatch):
+    stored = SimpleNamespace(path="failed", run=lambda: {"options": {"param": [size, MASKED], "seed": 1}})
+    monkeypatch.setattr(shrinking, "main_failure", lambda _: SCHEDULE.target)
+    monkeypatch.setattr(shrinking, "run_child", lambda arguments, _: real_run.ChildResult(3, "", arguments[-1], 0))
+    progress = SimpleNamespace(time_left_s=lambda: 60)
+    assert shrinking.find_short_schedule(stored, SCHEDULE.group, run, progress) == f"--param={SECRET}"
+    options = shrinking.options_of(stored, run)
+    assert ("param" in options, SECRET in str(options)) == (size == "size=2", False)
+    assert shrinking.replay_of(run, replace(SCHEDULE, text="", options=options)).experiment.param == (size, SECRET)
+
+
+@pytest.mark.parametrize(("forms", "replays"), [("ab", 1), ("b", 0)])
+def test_a_schedule_is_not_replayed_once_the_cell_leaves_out_its_form(forms, replays):
+    night = SimpleNamespace(runs=[SimpleNamespace(cell="c", schedule=SCHEDULE)])
+    assert len(short_schedules([night], [PlannedRun("c", 0, Experiment(), forms=frozenset(forms))])) == replays
