@@ -418,7 +418,7 @@ class Coordinator:
         def leader() -> str | None:
             return name if (name := leader_of(self._monitor.view())) in self._plan.topology.client_nodes else None
 
-        return self._workload_mix.main(self._world.now(), leader)
+        return self._workload_mix.main(self._world.now(), leader, self._forms.update_s if self._forms else 0.0)
 
     def _may_add_faults(self) -> bool:
         is_switched_on = self.steering is None or self.steering.drawn

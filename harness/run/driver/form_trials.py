@@ -13,6 +13,7 @@ from contextlib import suppress
 from dataclasses import replace
 from functools import partial
 from itertools import count
+from statistics import median
 from typing import Final
 
 import msgspec
@@ -67,10 +68,16 @@ class FormTrials:
         self.working: dict[str, list[Pins]] = {}
         """For each workload, the choices that have worked."""
         self.accepted: set[str] = set()
+        self._update_times_s: list[float] = []
         options = plan.experiment.workload_options(traits(plan.system))
         self._options = replace(options, call_timeout_s=max(options.call_timeout_s, FINAL_CALL_TIMEOUT_S))
         self._mix = WorkloadMix(plan.workloads, plan.experiment, self._options)
         self._first_keys, self._draws = count(FIRST_KEY, KEYS_PER_TRIAL), count()
+
+    @property
+    def update_s(self) -> float:
+        """How long an update usually takes if no other is in progress, or 0 if none was tried."""
+        return median(self._update_times_s or [0.0])
 
     async def find_supported(self, nodes: Sequence[Node], timeout_s: float) -> Plan:
         """Leaves out the forms that do not work. Returns the plan without unsupported workloads. Raises CannotRun.
@@ -125,9 +132,11 @@ class FormTrials:
 
         async def send(invocation: Invocation) -> Event:
             CURRENT_CALL.set(call := Call(self.chooser, pins=pins))
-            result = await client.invoke(invocation)
+            began_ns, result = self._world.now(), await client.invoke(invocation)
             if result.type is EventType.OK:
                 self.accepted.update(call.forms)
+                if not _kind(invocation).read_only:
+                    self._update_times_s.append((self._world.now() - began_ns) / NS)
             for family in list(call.families):
                 reached.setdefault(family, pins)
             value = invocation.value if result.value is None else result.value

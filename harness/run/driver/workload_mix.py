@@ -28,7 +28,7 @@ from raftstorm.harness.plugins.workload import Workload, WorkloadOptions, owner
 from raftstorm.harness.run.config.experiment import Experiment
 from raftstorm.harness.run.driver.every_node import DueRequests, EveryNode
 from raftstorm.harness.run.driver.rereads import Rereads, Traffic
-from raftstorm.harness.run.driver.turns import InTurn, has_turns
+from raftstorm.harness.run.driver.turns import BLOCKED_S, InTurn, has_turns
 from raftstorm.harness.schedules import Script
 from raftstorm.harness.world import World
 
@@ -91,12 +91,18 @@ class WorkloadMix:
 
         return make
 
-    def main(self, begins_ns: int = 0, leader: Callable[[], str | None] = lambda: None) -> Generator:
+    def main(
+        self, begins_ns: int = 0, leader: Callable[[], str | None] = lambda: None, update_s: float = 0.0
+    ) -> Generator:
         """Returns the generator for the main phase, which starts at run time `begins_ns`."""
         if self._scripted:
             ends_ns = begins_ns + round(self._experiment.time_limit * NS)
             if has_turns(self._scripted) and self._options.nodes:
-                return InTurn(self._scripted, self.concurrency, leader, begins_ns=begins_ns, ends_ns=ends_ns)
+                # If a slow response were taken for a lock, the order would change, and a bug could seem to be gone.
+                blocked_s = max(BLOCKED_S, 3 * update_s)
+                return InTurn(
+                    self._scripted, self.concurrency, leader, begins_ns=begins_ns, ends_ns=ends_ns, blocked_s=blocked_s
+                )
             return gen.play(self._scripted, concurrency=self.concurrency, begins_ns=begins_ns, ends_ns=ends_ns)
         combined = self._reserve([self._main_operations(workload) for workload in self._workloads])
         paced = gen.load(self._experiment.rate or None, gen.clients(combined))
