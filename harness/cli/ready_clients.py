@@ -18,7 +18,7 @@ from raftstorm.harness.plugins.topology import Topology
 
 MAX_CONFIG_BYTES: Final = 1 << 20
 SUBCLASS: Final = '''\
-"""The client that raftstorm uses to test this system. See `raftstorm docs {client.page}`."""
+"""The client that raftstorm uses to test this system. See `raftstorm docs databases`."""
 
 from raftstorm.clients.{client.module} import {client.name}
 
@@ -38,7 +38,6 @@ SQL_BODY: Final = """\
 class ReadyClient(NamedTuple):
     module: str
     name: str
-    page: str
     library: str
     ports: tuple[int, ...]
     """The protocol's usual ports. compose/software.py knows which images have them."""
@@ -53,7 +52,6 @@ READY_CLIENTS: Final = (
     ReadyClient(
         module="redis",
         name="Redis",
-        page="redis",
         library="redis",
         ports=(6379, 26379),
         body='    # For a password, pass --param password=... To leave forms out: excluded_forms = ["*-script"]\n',
@@ -63,7 +61,6 @@ READY_CLIENTS: Final = (
     ReadyClient(
         module="postgres",
         name="Postgres",
-        page="sql",
         library="psycopg",
         ports=(5432, 5433, 26257),
         body=SQL_BODY.format(release="PostgreSQL 18.6", forms='"tid-range"'),
@@ -73,7 +70,6 @@ READY_CLIENTS: Final = (
     ReadyClient(
         module="mysql",
         name="MySQL",
-        page="sql",
         library="pymysql",
         ports=(3306, 4000),
         body=SQL_BODY.format(release="MySQL 9.6.0", forms='"unique-key"'),
@@ -96,7 +92,8 @@ def subclass_of(
     settings = _settings_text(project, topology.client_nodes)
 
     def setting(name: str) -> str | None:
-        values = re.findall(rf"""(?:^|[\s="']|--){name}[ =:]+["']?([\w-]+)""", settings)
+        spellings = name.replace("_", "[_-]")
+        values = re.findall(rf"""(?:^|[\s="']|--){spellings}[ =:]+["']?([\w-]+)""", settings)
         return values[-1] if values else None
 
     warnings = list(client.warnings(setting, len(topology.client_nodes) > 1))

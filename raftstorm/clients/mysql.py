@@ -34,7 +34,7 @@ def is_conflict(error):
     return error.args[0] in (1020, 1062, 1205, 1213, 3101, 9007)
 
 def connect(host, port):
-    login = dict(user={!r}, password=os.getenv("PASSWORD", ""))
+    login = dict(user={!r}, password=os.getenv("PASSWORD", "").encode())
     return Connection(host=host, port=port, autocommit=True, client_flag=constants.CLIENT.FOUND_ROWS, **login)"""
 
 
@@ -50,7 +50,12 @@ def _numbered(table: Table) -> Table | None:
 class MySQL(SQL):
     client_ports: Sequence[int] = (3306,)
 
-    tables = SQL.tables | {"partitions": Table("parts", options=" partition by key (k) partitions 2")}
+    tables = Forms(
+        forms.TABLES | {"partitions": Table("parts", options=" partition by key (k) partitions 2")},
+        per_key=True,
+        # Without gap locks, a locking read misses a row whose index entry moves while it waits.
+        when=lambda client, table: "val" not in table.indexed or client.level != forms.READ_COMMITTED,
+    )
     # InnoDB stores a row in its primary index, so this choice changes how any table is searched and locked.
     primary_keys = Forms({"natural-key": False, "unique-key": True}, per_key=True)
     reads = SQL.reads | {"for-share": Form(f"{SELECT} lock in share mode")}
@@ -97,7 +102,8 @@ class MySQL(SQL):
         user = self.user or "root"
         variable = "ROOT_PASSWORD" if user == "root" else "PASSWORD"
         defaults: dict[str, Any] = {
-            "password": self.password or self.variable(f"MYSQL_{variable}", f"MARIADB_{variable}"),
+            # The driver would encode text as Latin-1.
+            "password": (self.password or self.variable(f"MYSQL_{variable}", f"MARIADB_{variable}")).encode(),
             "client_flag": CLIENT.FOUND_ROWS,  # an update then counts a row even if its value stays the same
             "ssl_disabled": "ssl" not in options,
             "connect_timeout": self.timeout,
@@ -106,7 +112,7 @@ class MySQL(SQL):
         return pymysql.connect(host=self.host, port=self.port, user=user, autocommit=True, **defaults | options)
 
     def driver_code(self) -> tuple[str, str]:
-        return _CONNECT.format(self.user or "root"), self.db.password.decode("latin1")
+        return _CONNECT.format(self.user or "root"), self.db.password.decode()
 
     def session_statements(self) -> list[str]:
         return [

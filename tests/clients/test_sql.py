@@ -171,10 +171,26 @@ def test_a_standby_that_rejects_a_transaction_gets_no_rollback():
 
 
 @pytest.mark.docker
-@pytest.mark.parametrize(("mode", "warns"), [("quorum", False), ("false", True)])
-def test_init_reads_the_settings_of_a_mounted_yaml_file(mode, warns, tmp_path):
-    (tmp_path / "p.yml").write_text(f"dcs:\n  synchronous_mode: {mode}\n")
+@pytest.mark.parametrize(
+    ("line", "warns"),
+    [("synchronous_mode: quorum", False), ("synchronous_mode: off", True), ("synchronous-standby-names=a", False)],
+)
+def test_init_reads_the_settings_of_a_mounted_file(line, warns, tmp_path):
+    (tmp_path / "p.yml").write_text(f"dcs:\n  {line}\n")
     service = "{image: patroni, expose: [5432], volumes: ['./p.yml:/p.yml:ro']}"
     (tmp_path / "c.yml").write_text(f"services: {{pg1: {service}, pg2: {service}}}")
     code, out, err = run_command(tmp_path, "init", "--compose", "c.yml")
     assert (code, "asynchronous" in out) == (0, warns), err
+
+
+@pytest.mark.parametrize(("level", "is_used"), [("read-committed", False), ("repeatable-read", True)])
+def test_mysql_indexes_a_changing_value_only_with_gap_locks(level, is_used):
+    system = MySQL.as_system().with_parameters([f"level={level}"])
+    assert ("covering-index" in select_forms(system)["tables"]) is is_used
+
+
+def test_a_password_for_mysql_is_utf_8_also_in_the_standalone_program():
+    client = MySQL()
+    client.host, client.port, client.timeout, client.password = "db", 1, 1, "pässword-ж"
+    client.db = client.open_connection(defer_connect=True)
+    assert (client.db.password, client.driver_code()[1]) == (client.password.encode(), client.password)
