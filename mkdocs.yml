@@ -42,6 +42,7 @@ plugins:
 
 nav:
   - index.md
+  - guides/databases.md
   - guides/test-your-system.md
   - For Raft libraries:
       - guides/exploring.md

@@ -3,6 +3,7 @@
 import json
 import re
 import sys
+import time
 from collections import defaultdict
 
 import pytest
@@ -12,6 +13,7 @@ from raftstorm.client import Client, Forms, ProgramClient, Refused, Unsupported,
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.real_shrink.recording import main_failure
 from raftstorm.harness.plugins.forms import Call, FormChooser, select_forms
+from raftstorm.harness.run.driver import workload_mix
 from raftstorm.results.analysis.failure_signature import failure_groups
 from raftstorm.results.nightly.bug_report import report_blocks
 from raftstorm.results.views.summary import summary
@@ -71,7 +73,10 @@ def test_choices_follow_the_seed_and_keys_take_every_form_in_turn():
     assert {*of_keys} == {*of_calls} == {*"abcdefgh"}
 
 
-@pytest.mark.parametrize(("page", "name", "form"), [("forms.md", "Store", "patch"), ("redis.md", "MyRedis", "json")])
+@pytest.mark.parametrize(
+    ("page", "name", "form"),
+    [("forms.md", "Store", "patch"), ("redis.md", "MyRedis", "json"), ("databases.md", "MyPostgres", "in-list")],
+)
 def test_the_clients_in_the_manual_load(page, name, form):
     exec(re.search(r"```python\n(.*?)```", manual_page(page).read_text(), re.DOTALL)[1], scope := {})
     assert any(form in names for names in select_forms(scope[name].as_system()).values())
@@ -217,3 +222,30 @@ def test_a_client_program_gets_forms_and_reports_its_requests(run):
     folder = run(Program)
     assert (folder.verdict()["verdict"], folder.run()["forms"]["tested"]) == ("valid", ["a", "b"])
     assert '"text":"use b"' in folder.history_path.read_text()
+
+
+@pytest.mark.processes
+def test_a_script_keeps_its_order_on_a_server_whose_writes_are_slow(tmp_path, monkeypatch):
+    monkeypatch.setattr(workload_mix, "BLOCKED_S", 0.01)
+    data = {}
+
+    class Slow(Client):
+        how = Forms(["put"])
+
+        def read(self, key):
+            self.record_request("begin")
+            self.record_request("get")
+            return data.get(key)
+
+        def write(self, key, value):
+            self.record_request(self.how())
+            time.sleep(0.3)
+            data[key] = value
+
+    (schedule := tmp_path / "s.toml").write_text(
+        "[[operation]]\nat = 0\nprocess = 0\nf = 'read'\nkey = 'r1'\nturns = [[1, 3]]\n"
+        "[[operation]]\nat = 0\nprocess = 1\nf = 'write'\nkey = 'r1'\nvalue = 7\nturns = [[2]]\n"
+    )
+    options = OPTIONS | {"schedule": str(schedule), "concurrency": 2, "call_timeout": 10}
+    history = raftstorm.run(system=Dictionary(Slow), results=str(tmp_path), **options).history()
+    assert next(op for op in history.operations if op.key == "r1").completion.value == 7
