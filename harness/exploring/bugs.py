@@ -85,6 +85,11 @@ class Occurrence(NamedTuple):
         return Key(self.failure.symptom, triggers.class_of(self.after))
 
     @property
+    def may_fail_any_run(self) -> bool:
+        """True if it needs no fault, so that the search can avoid it only once it knows which form is to blame."""
+        return bool(self.forms) and self.key.trigger == triggers.NO_FAULT
+
+    @property
     def origin(self) -> EpisodeOfRun:
         """The episode that most likely caused it. Failures with the same origin share one reduction."""
         return EpisodeOfRun(self.outcome.number, self.finding.episode, self.key.trigger)
@@ -312,4 +317,5 @@ def _urgency(occurrence: Occurrence, reductions: Sequence[Reduction]) -> tuple[o
     has_one_suspect = any(each.is_alone and each.after == occurrence.after for each in occurrence.listed.suspects)
     turn = reductions_under(occurrence.heading, reductions)
     has_known_forms = any(each.kept_forms and {*each.kept_forms} <= {*occurrence.forms} for each in reductions)
-    return has_known_forms, turn, sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect
+    obscurity = sighting.is_vague, is_unknown, was_tried, sighting.obscurity, not has_one_suspect
+    return has_known_forms, turn, not occurrence.may_fail_any_run, obscurity

@@ -85,8 +85,8 @@ class RealStrategy:
 
     def _due_reduction(self) -> Due | None:
         due = self._reducer.due(self._outcomes, self._overhead_s()) if self._reducer else None
-        if due and due.occurrence.forms and due.occurrence.key.trigger == NO_FAULT:
-            return due  # until its form is known and avoided, it may fail any run of the survey
+        if due and due.occurrence.may_fail_any_run:  # even those of the survey
+            return due
         if due and not self._is_out_of_runs and self._next_run(len(self._outcomes)).is_surveying():
             return None
         return due

@@ -134,7 +134,7 @@ def calibration_failure(runs: Sequence[Observed]) -> str | None:
         return None
     return (
         f"no failover was measured, although the leader was away for {max(waits_s):.0f} s, so the search assumes "
-        f"{DEFAULT_FAILOVER_S:g} s. Check with `raftstorm doctor` that status() reports a new leader."
+        f"{DEFAULT_FAILOVER_S:g} s. If the system should fail over, check its status() with `raftstorm doctor`."
     )
 
 

@@ -108,3 +108,11 @@ def test_the_reproducer_of_the_last_search_is_not_run_if_its_form_is_now_left_ou
     plan = SimpleNamespace(system=SimpleNamespace(client=client), experiment=Experiment(forms=option))
     with pytest.raises(BadInput, match="leaves out the form a"):
         Retrial(SimpleNamespace(plan=plan), None, None, None)._retry(needing("a", "a").schedule, None)
+
+
+def test_a_failure_of_forms_without_any_fault_is_reduced_first():
+    runs = [
+        outcome(0, [finding("lost", "kill")]),
+        outcome(1, [finding("internal", "none", forms=((AFTER["none"], ("a",)),))]),
+    ]
+    assert [each.outcome.number for each in waiting_for_reduction(runs, [])] == [1, 0]
