@@ -113,6 +113,6 @@ def test_the_reproducer_of_the_last_search_is_not_run_if_its_form_is_now_left_ou
 def test_a_failure_of_forms_without_any_fault_is_reduced_first():
     runs = [
         outcome(0, [finding("lost", "kill")]),
-        outcome(1, [finding("internal", "none", forms=((AFTER["none"], ("a",)),))]),
+        outcome(1, [finding("stale", "none", forms=((AFTER["none"], ("a",)),))]),
     ]
     assert [each.outcome.number for each in waiting_for_reduction(runs, [])] == [1, 0]
