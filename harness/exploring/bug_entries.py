@@ -231,7 +231,7 @@ def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool
     """Yields the list for the terminal. `verbose` shows every entry in full, with its patterns."""
     for heading in headings_of(entries):
         if heading.title:
-            yield heading.title
+            yield heading.title + (" (these may be one bug)" if heading.further else "")
         for entry in (heading.example, *heading.further):
             if verbose or entry is heading.example:
                 yield from (f"  {line}" for line in entry.lines(store))

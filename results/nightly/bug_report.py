@@ -149,10 +149,11 @@ def _setup(evidence: Evidence) -> Iterator[str]:
         services.setdefault(f"{name} ({digest[:19]})", []).append(service)
     yield from (f"Image of {join_and(names)}: {image}" for image, names in services.items())
     tested, options = mapping(evidence.run.get("tested")), evidence.options
+    settings = [str(each) for each in listing(options.get("param")) if str(each).partition("=")[2]]
     facts = {
         "Version": tested.get("version"),
         "Commit": tested.get("commit"),
-        "Settings": ", ".join(mask_settings(str(setting)) for setting in listing(options.get("param"))),
+        "Settings": ", ".join(map(mask_settings, settings)),
         "Seconds added to each fsync": options.get("sync-delay"),
         "Clients' timeout in seconds": options.get("call-timeout"),
         "Environment": evidence.run.get("engine"),

@@ -51,7 +51,7 @@ from raftstorm.harness.schedules import Script
 from raftstorm.results.analysis import triggers
 from raftstorm.results.analysis.failure_signature import Harm, failure_title, harm_of
 from raftstorm.results.storage.errors import StoreError
-from raftstorm.results.storage.store import RunFolder
+from raftstorm.results.storage.store import BUG_REPORT, RunFolder
 
 SESSION_SHARE: Final = 1 / 3
 """Reductions get at most this share of a session's time."""
@@ -246,6 +246,8 @@ class Reducer:
     def _record(self, reduction: Reduction) -> None:
         schedule = reduction.schedule
         self.progress.echo(f"  {schedule.recipe}: {schedule}" if schedule else "  no schedule was found")
+        if schedule and (report := self.store.folder / reduction.run / BUG_REPORT).exists():
+            self.progress.echo(f"  bug report: {report}")
         self.reductions.append(reduction)
         with self.store.reductions as journal:
             journal.append(reduction)

@@ -188,7 +188,7 @@ class _Cluster:
         nodes = [self._nodes.get(name) for name in dict.fromkeys(line.node for line in lines)]
         with closing(system.connect(self._world, nodes[0], timeout_s=CALL_TIMEOUT_S, session="standalone")) as client:
             given, environment = await client.call("standalone", [line.request.text for line in lines])
-        program = write_program(given, lines, script)
+        program = write_program(given, lines, script, environment)
         command = python_argv("-c", program, *(f"{node.host}:{node.port}" for node in nodes if node))
         for _ in range(PROGRAM_RUNS):
             if not await self._shows_bug(command, environment, script):

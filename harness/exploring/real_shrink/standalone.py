@@ -10,13 +10,16 @@ from raftstorm.results.analysis.transcript import PROGRAM, Line, Standalone
 
 SHOWN: Final = 1
 FAULT_PROMPT: Final = "Now inject"
-_TEMPLATE: Final = '''"""Usage: python {name} {usage}
+_TEMPLATE: Final = '''"""Usage: {variables}python {name} {usage}
 
 Exits with 1 if the bug shows, with 0 if the server responds differently, and with 2 after an error.
 """
 import os, sys, time, traceback
 from concurrent.futures import ThreadPoolExecutor, wait
 sys.excepthook = lambda *error: (traceback.print_exception(*error), os._exit(2))
+if len(sys.argv) != {arguments}:
+    print(__doc__)
+    sys.exit(2)
 {driver}
 
 SETUP = {setup}
@@ -37,16 +40,17 @@ def open_session(server, requests):
     return connection, ThreadPoolExecutor(1)
 
 open_session(1, SETUP)
-sessions, sent = {{}}, []
+sessions, sent, waited = {{}}, [], []
 for name, pause, request, wrong in STEPS:{fault}
     sessions[name] = connection, thread = sessions.get(name) or open_session(SERVER_OF[name], EACH_SESSION)
     time.sleep(pause)
     sent.append(thread.submit(send, connection, request))
     wait(sent, timeout=1)  # a request that waits for a lock stays pending
+    waited.append("" if sent[-1].done() else " (after waiting)")
 shown = True
-for (name, _, request, wrong), future in zip(STEPS, sent):
+for (name, _, request, wrong), future, note in zip(STEPS, sent, waited):
     response = future.result(timeout=60)
-    print(f"{{name}}: {{request}}  -> {{response}}")
+    print(f"{{name}}: {{request}}  -> {{response}}{{note}}")
     shown &= wrong == ("an error" if isinstance(response, Exception) else response)
 print("The bug showed." if shown else "The bug did not show.")
 sys.exit(1 if shown else 0)
@@ -59,13 +63,15 @@ _FAULT: Final = """
         sessions.clear()"""
 
 
-def write_program(given: Standalone, lines: Sequence[Line], script: Script) -> str:
-    """`given.program` defines `connect` and `send`."""
+def write_program(given: Standalone, lines: Sequence[Line], script: Script, variables: Iterable[str] = ()) -> str:
+    """`given.program` defines `connect` and `send`, which need these environment `variables`."""
     nodes = [*dict.fromkeys(line.node for line in lines)]
     faults = ", then ".join(each.kind for each in script.faults)
     prompt = f"{FAULT_PROMPT} the fault that the report describes ({faults}), and press Enter once the server is back."
     return _TEMPLATE.format(
         name=PROGRAM,
+        variables="".join(f"{name}=... " for name in variables),
+        arguments=len(nodes) + 1,
         usage=" ".join(["HOST:PORT"] * len(nodes)),
         driver=given.program.strip(),
         setup=_list(given.setup),

@@ -146,6 +146,13 @@ def test_the_program_exits_with_1_only_for_the_recorded_responses(response, code
     assert subprocess.run([sys.executable, "-IS", "-c", program, "db:1"], check=False).returncode == code
 
 
+def test_the_program_says_how_to_call_it():
+    program = write_program(Standalone(), [Line("A", "n1", Request(0, "get", "none"))], Script(), {"PASSWORD": "x7"})
+    ended = subprocess.run([sys.executable, "-IS", "-c", program], capture_output=True, text=True, check=False)
+    assert (ended.returncode, ended.stderr, "x7" in program) == (2, "", False)
+    assert ended.stdout.startswith("Usage: PASSWORD=... python reproduce.py HOST:PORT\n")
+
+
 @pytest.mark.processes
 @pytest.mark.skipif(not POSTGRES, reason="PostgreSQL is not installed")
 def test_write_skew_becomes_two_sessions_and_is_gone_at_a_higher_level(tmp_path):
