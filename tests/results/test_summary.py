@@ -124,7 +124,7 @@ def test_junit_is_xml(tmp_path: Path, folder: Any) -> None:
         "1.2 ms",
         "99.9 %  7.264 s, from 3.731 s",
         "12 ms, 1.05 s",
-        "never",
+        "not seen",
         "Report: out/report.html",
     ],
 )

@@ -335,7 +335,7 @@ def test_further_symptoms_take_one_line_and_patterns_need_verbose(tmp_path):
     store = stored(tmp_path, outcomes, [])
     entries = bug_entries(store, outcomes)
     assert [line for line in list_lines(entries, store) if "raftstorm replay" not in line] == [
-        "Wrong data after a network or process fault",
+        "Wrong data after a network or process fault (these may be one bug)",
         "  1. lost (set), in 2 of 5 runs: lost",
         "  2. stale read (register), in 1 of 5 runs",
         "Crash after a power failure",

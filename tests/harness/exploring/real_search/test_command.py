@@ -75,7 +75,7 @@ def test_a_bug_behind_a_threshold_is_found_after_resuming_and_replays(capsys):
     assert code == 1, out + err
     assert "run 1: set, no faults, threshold=2\n" in err
     assert "2 runs (1 invalid" in out
-    assert "Wrong data without any fault\n  1. lost element (set" in out
+    assert "Wrong data without any fault\n  1. lost element (set" in out.replace(" (these may be one bug)", "")
     assert "cause: not known" not in out
     assert printed(out, "shrink")[1:] == printed(out, "replay")[1:]
     assert invoke(capsys, *printed(out, "replay"))[0] == 1

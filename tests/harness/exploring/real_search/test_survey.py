@@ -14,6 +14,7 @@ from raftstorm.checkers.fault_outcomes import Obstacle
 from raftstorm.checkers.verdict import Verdict
 from raftstorm.harness import plugins
 from raftstorm.harness.cli.search_session import RealSession
+from raftstorm.harness.exploring.bugs import Occurrence
 from raftstorm.harness.exploring.real_search import summary
 from raftstorm.harness.exploring.real_search.compositions import compositions
 from raftstorm.harness.exploring.real_search.connections import connection_rows
@@ -189,7 +190,7 @@ def test_a_reduction_waits_for_the_survey_unless_no_run_is_left_or_a_form_fails_
         return []
 
     runner = SimpleNamespace(run=lambda trials, _: ((trial, FakeRun(trial, 0, 0).play()) for trial in trials))
-    due = SimpleNamespace(occurrence=SimpleNamespace(forms=forms, key=SimpleNamespace(trigger="no fault")))
+    due = SimpleNamespace(occurrence=Occurrence(None, None, LOST, ("no fault",), LOST, forms))
     reducer = SimpleNamespace(due=lambda outcomes, _: outcomes and due, reduce=reduce)
     strategy = RealStrategy(short_runs(), [], reducer=reducer)
     done = list(strategy.run(runner, zip(range(runs), count()), lambda: bool(pending), lambda: None))
