@@ -181,6 +181,7 @@ def _entry(run: PlannedRun, outcome: Outcome, *reasons: str) -> JournalEntry:
         tested=run.tested,
         reason="; ".join([*reasons, *retry])[:MAX_REASON_LENGTH] or None,
         canary=run.canary,
+        forms=tuple(sorted(run.forms)),
         tries=1 + len(retry),
         command=run_command(run.experiment),
         schedule=run.schedule,

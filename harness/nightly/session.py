@@ -177,7 +177,7 @@ def short_schedules(
         if entry.schedule and entry.cell in templates and not has_later_schedule:
             latest.append((templates[entry.cell], entry.schedule))
     # A schedule's own --forms would bring back a form that the cell now leaves out.
-    return [(run, each) for run, each in latest if run.forms.issuperset(each.target.failure.forms or each.target.forms)]
+    return [(run, each) for run, each in latest if run.forms.issuperset(each.forms)]
 
 
 def further_run(

@@ -104,9 +104,14 @@ class FailurePeriod:
         return runs_of_new_versions(failing, self.clean)
 
     def add_clean_night(self, runs: Sequence[JournalEntry]) -> None:
-        """Adds runs without the failure. A run of a version that has shown the failure is no evidence of a fix."""
+        """Adds runs without the failure. A run of a version that has shown the failure is no evidence of a fix.
+
+        Nor is one whose cell has since left out a form that the failure may need."""
         failing_versions = known_versions(self.failing)
+        sufficient = {self.schedule.forms} if self.schedule else {run.forms for run in self.failing}
         for run in runs:
+            if not self.fails_every_run and not any(map(set(run.forms).issuperset, sufficient)):
+                continue
             if version_key(run.tested) in failing_versions and not self.fails_every_run:
                 self.unfixed_runs.append(run)
             else:

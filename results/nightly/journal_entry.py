@@ -111,6 +111,11 @@ class ShortSchedule(msgspec.Struct, frozen=True, kw_only=True):
         return self.sighting or Sighting(self.group.primary, classes_in(self.circumstances))
 
     @property
+    def forms(self) -> tuple[str, ...]:
+        """The forms that the failure needs, or else those that it has used."""
+        return self.target.failure.forms or self.target.forms
+
+    @property
     def produced(self) -> set[tuple[str, ...]]:
         """The symptom for which it was reduced, and those that at least half of its runs have shown.
 
@@ -195,6 +200,8 @@ class JournalEntry(msgspec.Struct, frozen=True, kw_only=True):
     survey: SurveyTable | None = None
     promises: dict[str, bool] = {}
     """Whether the run, or any run of its search, checked each promise."""
+    forms: tuple[str, ...] = ()
+    """The client's forms that its cell allowed."""
     faults: tuple[str, ...] = ()
     """The kinds of fault that took effect."""
     missing_faults: tuple[str, ...] = ()

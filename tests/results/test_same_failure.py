@@ -82,7 +82,9 @@ def test_lost_data_is_reduced_first_and_leads_its_heading():
 )
 def test_a_night_replays_a_schedule_for_its_own_failure(shown, recurs):
     schedule = reduced("lost", "power", stale=1.0).schedule.of_system("raft")
-    run = Mock(schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason="")
+    run = Mock(
+        forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
+    )
     entry = verdict_entry(run, verdict_of(shown))
     assert (entry.shows(schedule.group), len(entry.groups)) == (recurs, 1)
     assert entry.could_show(schedule.group) == (shown != "stale/power")
@@ -108,7 +110,9 @@ def test_a_replay_counts_towards_a_fix_only_if_it_checked_the_violated_promise(c
     [[target]] = sightings_by_failure(failed)
     schedule = ShortSchedule(failure=target.failure, text="", options={}, size="", failed=5, runs=5).of_system("raft")
     schedule = replace(schedule, promises=violated_promises(target, failed))
-    run = Mock(schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason="")
+    run = Mock(
+        forms=(), schedule=schedule, tested=Revision(), experiment=Experiment(), expectation=None, retry_reason=""
+    )
     names = ("failover", "recovery", "replication")
     for unchecked in names:
         records = [{"name": name, "outcome": "not checked" if name == unchecked else "held"} for name in names]

@@ -8,11 +8,13 @@ from msgspec.structs import replace
 from raftstorm.harness.cli import explore
 from raftstorm.harness.errors import BadInput
 from raftstorm.harness.exploring.search_store import open_search
-from raftstorm.harness.nightly import real_run, shrinking
+from raftstorm.harness.nightly import journal_entries, real_run, shrinking
 from raftstorm.harness.nightly.matrix import Search
 from raftstorm.harness.nightly.plan import PlannedRun
 from raftstorm.harness.nightly.session import short_schedules
 from raftstorm.harness.run.config.experiment import Experiment
+from raftstorm.results.nightly.fix_detection import latest_period
+from raftstorm.results.nightly.journal_entry import Outcome, Revision
 from raftstorm.results.storage import masking
 from tests.harness.exploring.test_forms import needing
 
@@ -52,3 +54,19 @@ def test_shrinking_and_its_replays_get_the_secret_parameters(run, size, monkeypa
 def test_a_schedule_is_not_replayed_once_the_cell_leaves_out_its_form(forms, replays):
     night = SimpleNamespace(runs=[SimpleNamespace(cell="c", schedule=SCHEDULE)])
     assert len(short_schedules([night], [PlannedRun("c", 0, Experiment(), forms=frozenset(forms))])) == replays
+
+
+@pytest.mark.parametrize(
+    ("schedule", "forms", "is_gone"),
+    [(SCHEDULE, "a", True), (SCHEDULE, "b", False), (None, "abc", True), (None, "b", False)],
+)
+def test_leaving_out_a_form_is_no_fix(schedule, forms, is_gone):
+    def entries(version, forms, outcome):
+        run = PlannedRun(
+            "c", 0, Experiment(seed=1, cluster="local"), tested=Revision(version=version), forms=frozenset(forms)
+        )
+        return [replace(journal_entries._entry(run, outcome), number=n, seed=n) for n in range(5)]
+
+    failing = [replace(each, failures=SCHEDULE.group.evidence) for each in entries("1", "ab", Outcome.INVALID)]
+    nights = [[*failing, replace(failing[0], schedule=schedule)], entries("2", forms, Outcome.VALID)]
+    assert (latest_period(SCHEDULE.group, nights).runs_missing == 0) is is_gone
