@@ -23,6 +23,7 @@ def listed(page: str) -> list[str]:
     [
         ("", ["twice", "rival", "quiet", "stale"]),
         ("text=stale+read", ["rival", "stale"]),
+        ("text=stal", ["rival", "stale"]),
         ("text=r8", ["rival"]),
         ("system=etcd&verdict=invalid", ["twice"]),
         ("rule=votes-are-kept&seed=502", ["rival"]),
