@@ -38,7 +38,7 @@ def slow_commit(connect, locks):
     a, b, reader, observer = (connect() for _ in range(4))
     for session in (a, b, reader):
         session.execute(BEGIN)
-    assert value(b, "select v from x") == 0
+    missed = value(b, "select v from x") == 0
     b.execute("update y set v = 1")
     a.execute("update x set v = 1")
     # Nobody wants these locks. Releasing them prolongs the last part of A's commit.
@@ -51,7 +51,7 @@ def slow_commit(connect, locks):
     commit.result()
     y = value(reader, "select v from y")
     reader.execute("commit")
-    return (x, y) == (1, 0)
+    return missed and (x, y) == (1, 0)
 
 
 def retired_index(connect, statement):
@@ -59,12 +59,15 @@ def retired_index(connect, statement):
     a, b, other, admin = (connect() for _ in range(4))
     if is_rebuilt := statement.startswith("reindex"):  # an old snapshot delays it, so that A uses the old index
         other.execute("begin isolation level repeatable read; select 1")
-        start(admin, statement)
+        maintenance = start(admin, statement)
     a.execute(BEGIN)
-    assert value(a, "select count(*) from t where k = 1") == 0
-    start(*(other, "commit") if is_rebuilt else (admin, statement))  # the statement now waits for A
-    b.execute(BEGIN)
-    assert value(b, "select count(*) from t where k = 2") == 0
+    found = value(a, "select count(*) from t where k = 1")
+    if is_rebuilt:
+        start(other, "commit")
+    else:
+        maintenance = start(admin, statement)
+    b.execute(BEGIN)  # the statement now waits for A, but not for B
+    found += value(b, "select count(*) from t where k = 2")
     a.execute("insert into t values (2, 2)")
     other.execute("begin; insert into t values (1, 9)")
     insert = start(b, "insert into t values (1, 1)")  # waits at the primary key, between the table and by_k
@@ -72,7 +75,8 @@ def retired_index(connect, statement):
     other.execute("rollback")
     insert.result()
     b.execute("commit")
-    return True
+    maintenance.result()
+    return found == 0
 
 
 def tid_range(connect, condition):
@@ -80,11 +84,11 @@ def tid_range(connect, condition):
     sessions = connect(), connect()
     for session in sessions:
         session.execute(BEGIN)
-        assert value(session, f"select count(*) from x where {condition}") == 1
+    counts = [value(session, f"select count(*) from x where {condition}") for session in sessions]
     for statement in ("insert into x values (1)", "commit"):
         for session in sessions:
             session.execute(statement)
-    return True
+    return counts == [1, 1]
 
 
 def is_violated(case, argument):
