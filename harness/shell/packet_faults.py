@@ -16,10 +16,10 @@ To heal it:
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from itertools import permutations
 from typing import Any, Final
 
 from raftstorm.checkers.coverage.fault_coverage import AFFECTED
@@ -46,7 +46,9 @@ MEASURE_S: Final = 2.0
 """The time allowed for a measurement, on top of the injected delay."""
 MAX_MEASURE_S: Final = 7.0
 VERIFY_TIMEOUT_S: Final = 3.0
-"""How long verification is retried on a busy machine. It is short, because the fault is already active."""
+"""How long verification is retried. It is short, because the fault is already active."""
+MIN_VERIFY_ATTEMPTS: Final = 3
+"""On a busy machine, one attempt outlasts the timeout, and a partition can end between its pings and its probes."""
 PROBE_TIMEOUT_S: Final = 0.3
 BASELINE_TOLERANCE_S: Final = 0.005
 """The most by which a healed link's fastest ping may exceed its baseline."""
@@ -222,7 +224,7 @@ class ShellPackets:
         async with self._baseline_lock:  # concurrent faults measure it only once
             if self._meter.baseline_ms and self._faults:  # its gaps are filled only while no fault is active
                 return
-            all_links = [Link(source, target) for source, target in permutations(self._nodes, 2)]
+            all_links = [Link(source, target) for source, target in itertools.permutations(self._nodes, 2)]
             await self._meter.extend_baseline(self._unimpaired(all_links))
 
     async def _apply_and_verify(self, fault: _Fault) -> Evidence:
@@ -236,9 +238,10 @@ class ShellPackets:
             return evidence(applied.details | timing | {AFFECTED: by_link(dict.fromkeys(fault.links, 0))}, [])
 
         deadline_ns = self._world.now() + int(VERIFY_TIMEOUT_S * 1e9)
-        result = await self._verify(fault, checksum_errors_before)
-        while not result.effective and self._world.now() < deadline_ns:
+        for attempt in itertools.count(1):
             result = await self._verify(fault, checksum_errors_before)
+            if result.effective or (attempt >= MIN_VERIFY_ATTEMPTS and self._world.now() >= deadline_ns):
+                break
         details = applied.details | timing | result.details | await self._count_affected(fault)
         return Evidence(effective=result.effective, details=details, reason=result.reason)
 

@@ -253,6 +253,29 @@ def test_cut_links_are_not_mistaken_for_lossy() -> None:
     site.world.run(work())
 
 
+@pytest.mark.parametrize("cut", [[FORWARD], [FORWARD, Link("n1", "n3")]], ids=["one link", "all links"])
+@pytest.mark.parametrize("start_s", range(0, 8, 2))
+def test_a_brief_partition_does_not_hide_a_fault_on_a_busy_machine(cut, start_s) -> None:
+    """The partition can swallow the pings, and end before the probes that would have shown it."""
+    site = Site(["n1", "n2", "n3"])
+    site["n1"].slowness_s = 2.0
+
+    async def partition() -> None:
+        await site.world.sleep(start_s)
+        for link in cut:
+            site[link.target].chains["other"], site[link.target].jumps = [site[link.source].address], ["other"]
+        await site.world.sleep(6)
+        for link in cut:
+            site[link.target].jumps = []
+
+    async def work(packets: Packets) -> None:
+        other = site.world.spawn(partition(), name="partition")
+        verified(await packets.impair("f1", [FORWARD, Link("n1", "n3")], IMPAIRMENTS["delay"]))
+        await other
+
+    do(site, work)
+
+
 def test_total_loss_is_verified_alongside_other_faults() -> None:
     site = Site()
 
