@@ -86,7 +86,6 @@ class Interpreter:
         self._keys: dict[str, None] = {}
         self._interjected: set[int | str] = set()
         """The processes whose current operation is not the generator's."""
-        self._tasks: list[Task[None]] = []
         self._running = False
         self._begun = False
         self._stopping = False
@@ -124,14 +123,15 @@ class Interpreter:
         generator's own exception."""
         assert not self._running, "the interpreter is already running"
         self._running, self._begun, self._generator = True, True, lift(source)
-        self._tasks = [thread.start() for thread in self._threads]
+        for thread in self._threads:
+            thread.start()
         try:
             await self._issue_all()
             await self._drain()
         finally:
             self._running, self._stopping = False, False
-            for task in self._tasks:
-                task.cancel()
+            for thread in self._threads:
+                thread.cancel()
 
     async def resume(self, seconds: float) -> None:
         """Continues the last run for this long, if a time limit has ended it."""
@@ -183,8 +183,8 @@ class Interpreter:
         if self.free_processes(only):
             await self.replace_process(process, self.successor_step)
         elif thread.is_calling and self._running and not self._stopping:
-            self._tasks[thread.number].cancel()
-            self._tasks[thread.number] = thread.start()
+            thread.cancel()
+            thread.start()
             await thread.abandon("its process was needed for a new request")
         return next(iter(self.free_processes(only)), None)
 
@@ -365,6 +365,7 @@ class _Thread:
         self._invocation: Invocation | None = None
         self._submitted: Future[None] = world.future()
         self._timeout_s: float | None = None
+        self._task: Task[None] | None = None
 
     @property
     def has_old_timeout(self) -> bool:
@@ -374,8 +375,13 @@ class _Thread:
     def is_calling(self) -> bool:
         return self._invocation is not None and not self._submitted.done()
 
-    def start(self) -> Task[None]:
-        return self._world.spawn(self.serve(), name=f"thread-{self.number}")
+    def start(self) -> None:
+        self._task = self._world.spawn(self.serve(), name=f"thread-{self.number}")
+
+    def cancel(self) -> None:
+        task, self._task = self._task, None
+        assert task is not None
+        task.cancel()
 
     def submit(self, invocation: Invocation) -> None:
         self._invocation = invocation
@@ -383,8 +389,10 @@ class _Thread:
 
     async def serve(self) -> None:
         """Executes invocations one at a time until it is cancelled."""
+        task = self._task
         try:
-            while True:
+            # A client can swallow the cancellation. This task and its successor would then both send each request.
+            while self._task is task:
                 await self._submitted
                 self._submitted = self._world.future()
                 assert self._invocation is not None
@@ -442,7 +450,8 @@ class _Thread:
             return await self._client.invoke(invocation), True
         except Exception as error:
             self._log(f"process {self.process} raised in {invocation.f} of {invocation.key}", error)
-            self._interpreter.client_raised(error)
+            if self._invocation is invocation:  # otherwise, closing the client during its call may be the cause
+                self._interpreter.client_raised(error)
             what = f"exception: {plugins.describe(error)}"
             return Completion(type=outcome_without_response(invocation), error=what), False
 

@@ -138,7 +138,8 @@ class Watches(SessionBase):
         super().close()
 
     def _drop(self, prefix: str) -> None:
-        self._streams.pop(prefix).close()
+        if stream := self._streams.pop(prefix, None):  # the session may have been closed during a call
+            stream.close()
 
     async def _state(self, prefix: str, revision: int) -> dict[str, Any]:
         response = await self._requester.call(RANGE, {**wire.prefix(prefix), "revision": str(revision)})
@@ -150,8 +151,7 @@ class Watches(SessionBase):
         stream = self._streams.get(prefix)
         if stream is not None and stream.alive and stream.last == after:
             return stream
-        if stream is not None:
-            self._drop(prefix)
+        self._drop(prefix)
         try:
             async with self._world.timeout(self._timeout_s):
                 self._streams[prefix] = await self._open(prefix, after)

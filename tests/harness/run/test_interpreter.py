@@ -13,7 +13,7 @@ from raftstorm.checkers.history import decode
 from raftstorm.harness.errors import CannotRun
 from raftstorm.harness.plugins import generator as gen
 from raftstorm.harness.plugins.client import Client, Completion, Invocation
-from raftstorm.harness.run.driver.interpreter import GeneratorStuck, Interpreter
+from raftstorm.harness.run.driver.interpreter import MAX_REPEATED_ERRORS, GeneratorStuck, Interpreter
 from raftstorm.harness.run.driver.recorder import Recorder
 from raftstorm.harness.world import World
 from raftstorm.harness.world.virtual import VirtualWorld
@@ -197,6 +197,36 @@ def test_pending_operations_are_abandoned_after_the_call_timeout(f: str, outcome
     ]
     assert events[1].error == "abandoned: in flight when the run ended"
     assert lab.notes == ["open 0", "close 0", "open 1", "close 1"]
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+@pytest.mark.parametrize("raises", [False, True])
+def test_requests_are_sent_once_after_a_client_has_swallowed_a_cancellation(is_interrupted, raises, tmp_path) -> None:
+    sent = []
+
+    async def behave(world: World, invocation: Invocation) -> Completion:
+        sent.append(invocation.value)
+        try:
+            await world.sleep(60 if invocation.value == "slow" else 0.1)
+        except BaseException:
+            if raises:
+                raise KeyError("the connection is already closed") from None
+        return OK
+
+    lab = Lab(tmp_path, behave)
+
+    async def script() -> None:
+        for _ in range(MAX_REPEATED_ERRORS):
+            running = lab.world.spawn(lab.interpreter.run({"f": "write", "value": "slow"}), name="run")
+            if is_interrupted:
+                await lab.world.sleep(1)
+                await lab.interpreter.interrupt(lab.interpreter.processes[0])
+            await running
+            await lab.interpreter.run([{"f": "write", "value": value} for value in (1, 2)])
+
+    events = lab.script(script())
+    assert sent == ["slow", 1, 2] * MAX_REPEATED_ERRORS
+    assert [event.type.value for event in events[1::2]] == ["info", "ok", "ok"] * MAX_REPEATED_ERRORS
 
 
 def test_stop_issues_nothing_more_and_drains(tmp_path: Path) -> None:

@@ -122,6 +122,21 @@ def test_a_stream_is_reused_between_calls() -> None:
     assert len(streams.create_requests) == 1
 
 
+def test_a_watch_fails_if_its_session_is_closed_meanwhile() -> None:
+    world = VirtualWorld()
+    FakeStreams(world, [[1]])
+
+    async def main() -> None:
+        asking = session(world)
+        watching = world.spawn(asking.watch("w/", after=0, seconds=0.5), name="watch")
+        await world.sleep(0.2)
+        asking.close()
+        with pytest.raises(Definite):
+            await watching
+
+    world.run(main())
+
+
 def test_another_revision_is_another_stream() -> None:
     world = VirtualWorld()
     streams = FakeStreams(world, [[CREATED, put((3, "w/0", 7))], [CREATED, put((2, "w/0", 6), (3, "w/0", 7))]])
