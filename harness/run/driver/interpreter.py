@@ -459,7 +459,10 @@ class _Thread:
         self._interpreter.completed(invocation, completion, self.call)
         self._invocation = None
         if retire:  # before the back-off, which the end of a phase may cancel
+            task = self._task
             await self.retire(self._interpreter.successor_step)
+            if self._task is not task:  # the phase has ended meanwhile, and the thread may be busy in the next one
+                return
         if completion.back_off_s and not self._interpreter.backs_off_first:
             await self._world.sleep(completion.back_off_s)
         self._interpreter.freed(self.number)

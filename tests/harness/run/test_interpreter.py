@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, TypeAlias
 
@@ -227,6 +228,21 @@ def test_requests_are_sent_once_after_a_client_has_swallowed_a_cancellation(is_i
     events = lab.script(script())
     assert sent == ["slow", 1, 2] * MAX_REPEATED_ERRORS
     assert [event.type.value for event in events[1::2]] == ["info", "ok", "ok"] * MAX_REPEATED_ERRORS
+
+
+def test_a_close_that_swallows_a_cancellation_does_not_free_a_busy_thread(tmp_path, monkeypatch) -> None:
+    async def close(client: Scripted) -> None:
+        with suppress(BaseException):
+            await lab.world.sleep(60)
+
+    async def behave(world: World, invocation: Invocation) -> Completion:
+        await world.sleep(0.1)
+        return OK if invocation.value else INFO
+
+    monkeypatch.setattr(Scripted, "close", close)
+    lab = Lab(tmp_path, behave)
+    events = lab.run({"f": "write", "value": 0}, [{"f": "write", "value": value} for value in (1, 2)])
+    assert [event.value for event in events] == [0, 0, 1, 1, 2, 2]
 
 
 def test_stop_issues_nothing_more_and_drains(tmp_path: Path) -> None:
