@@ -37,6 +37,8 @@ from raftstorm.harness.plugins.system import traits
 RECENT_RUNS: Final = 30
 """A family is charged only for its time in this many runs, so that each has its turn in a resumed search."""
 MIN_EPISODE_S: Final = 0.3
+MIN_SAMPLES: Final = 3
+"""With fewer played episodes, one stuck node would decide their usual length."""
 MAX_FUTILE_PLAYS: Final = 2
 
 Entry = Row | Composition
@@ -105,6 +107,8 @@ class _PlayCounts:
                     self.plays_with_background[played.entry_choices] += 1
                 if run.changed == changed_parameters:
                     self.lengths_s_by_name[played.name].append(played.seconds)
+        lengths_s = [seconds for each in self.lengths_s_by_name.values() for seconds in each]
+        self.usual_s = median(lengths_s) if len(lengths_s) >= MIN_SAMPLES else 0.0
 
     def add_planned(self, episode: Episode, seconds: float) -> None:
         self.fault_kinds.update(fault.kind for fault in episode.faults)
@@ -205,12 +209,16 @@ class Planner:
         self._counts.add_planned(episode, self.expected_s(episode))
 
     def expected_s(self, episode: Episode) -> float:
-        """Returns an episode's median length so far, or else its pauses plus one outage for each condition."""
+        """Returns an episode's median length so far, or else its pauses plus one outage for each condition.
+
+        That guess omits injecting and recovering, so it is raised to the usual length. An overfull run would end at its
+        time limit, and what it leaves out would always be the restarts."""
         if lengths_s := self._counts.lengths_s_by_name[episode.name]:
             return max(MIN_EPISODE_S, median(lengths_s))
         pauses_s = sum(step for step in episode.steps if isinstance(step, float))
         conditions = [step for step in episode.steps if isinstance(step, Condition)]
-        return max(MIN_EPISODE_S, pauses_s + max(1, len(conditions)) * self._context.timing.outage_s)
+        guess_s = pauses_s + max(1, len(conditions)) * self._context.timing.outage_s
+        return max(MIN_EPISODE_S, self._counts.usual_s, guess_s)
 
     def _restarts_servers(self, episode: Episode) -> bool:
         """Returns True if an episode has a crash, or a trigger (a fault with `actions`), which may cause one."""

@@ -18,6 +18,7 @@ from raftstorm.harness.cli.search_session import RealSession
 from raftstorm.harness.exploring.real_search.compositions import COINCIDENCES, TriggeredStrike, compositions
 from raftstorm.harness.exploring.real_search.episodes import CRASH, LAG, TABLE
 from raftstorm.harness.exploring.real_search.items import list_moments, listed_events
+from raftstorm.harness.exploring.real_search.planner import Planner
 from raftstorm.harness.exploring.real_search.reach import Played, Reach
 from raftstorm.harness.exploring.real_search.run_context import Background, RunContext, single_fault
 from raftstorm.harness.exploring.real_search.schedule import Fault, compile_episodes
@@ -38,6 +39,7 @@ from raftstorm.harness.schedules import write_script
 from raftstorm.results.storage.store import RunFolder
 from tests.command import command
 from tests.harness.exploring.real_search import compacting
+from tests.harness.exploring.real_search.contexts import cluster
 from tests.harness.exploring.real_search.fake_cluster import EVENTS, FakeRun, search
 
 pytestmark = pytest.mark.skipif("power" in LocalBackend.unavailable(), reason="this machine has no faulty disks")
@@ -67,6 +69,17 @@ def test_eight_runs_try_every_family_and_twelve_every_kind_of_fault():
     assert families >= {row.family for row in TABLE} | {f"crash point {moment}" for moment in moments}
     assert families >= {"log event", "disk error at a crash point", "the system's own fault", *COINCIDENCES[:3]}
     assert {kind for outcome in long_search()[1][:12] for kind in outcome.faults} == {*space_of().kinds, "trigger"}
+
+
+@pytest.mark.parametrize(
+    ("names", "changed", "is_trusted"), [("abc", [], True), ("a", [], False), ("abc", ["timeout"], False)]
+)
+def test_a_plan_fits_its_run_where_episodes_are_known_to_be_slow(names, changed, is_trusted):
+    """Otherwise the time limit cuts off the restarts, which come last."""
+    survey = Reach(seconds=30, episodes=tuple(Played("plain fault", name, 10.0, True) for name in names))
+    planner = Planner(cluster(), [Observed(frozenset(changed), survey)], frozenset(), is_early=True)
+    planned = len(planner.plan(length_s=40, limit_s=60))
+    assert planned == 4 if is_trusted else planned > 8
 
 
 def test_every_row_is_played_and_every_event_is_struck_at():
