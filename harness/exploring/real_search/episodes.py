@@ -31,10 +31,12 @@ from raftstorm.harness.exploring.real_search.run_context import (
     strike,
     trigger,
 )
-from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Steps
+from raftstorm.harness.exploring.real_search.schedule import Episode, Fault, Heal, Step, Steps
 from raftstorm.harness.exploring.real_search.space import NO_ROLE, effects_of_kind, role_of_variant
-from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S
+from raftstorm.harness.exploring.real_search.timing import CALIBRATION_S, MAX_WRITING_S
+from raftstorm.harness.nemesis.commands import Load
 from raftstorm.harness.nemesis.power import TORN_ON_ONE
+from raftstorm.harness.nemesis.targets import ALL
 from raftstorm.harness.plugins.fault import stage_of
 from raftstorm.harness.plugins.node.trigger_steps import ABSENT, APPLIED, HEALED
 
@@ -45,6 +47,7 @@ LAST_STAGE: Final = 9
 POLLED_LEADER: Final = Has.LEADER | Has.CLIENTS
 """Triggers and elections are followed through status polls, which reach only the nodes with clients."""
 RECOVERY_STRIKES: Final = 2
+CLUSTER_CRASHES: Final = 3
 NETWORK_EFFECTS: Final = frozenset({Effect.CUTS_LINKS, Effect.IMPAIRS_LINKS, Effect.CUTS_CLIENTS})
 
 
@@ -155,6 +158,17 @@ def _failed_sync(context: RunContext) -> Steps:
     return [strikes, context.timing.outage_s, context.timing.fired]
 
 
+def _crashes_under_load(context: RunContext) -> Steps:
+    """All replicas crash in the middle of their work, so that none can repair what another has stored wrongly.
+
+    Which write a crash interrupts is a matter of chance, and under a light load it seldom interrupts any."""
+    crash, background = context.variant("kill", ALL), context.background
+    steps: list[Step] = [MAX_WRITING_S, crash, Heal(crash)]
+    for _ in range(CLUSTER_CRASHES - 1):
+        steps += [context.timing.ready, crash, Heal(crash)]
+    return [Load(background.full_rate), *steps, Load(background.rate)] if background.is_limited else steps
+
+
 def _long_outage(fault: Fault, context: RunContext) -> Steps:
     return [fault, context.timing.failover_s + TIMERS_S]
 
@@ -170,6 +184,7 @@ SECOND_FAULT: Final = "failover with a second fault"
 DELAY: Final = "stall or late delivery"
 LAG: Final = "lagging replica"
 CRASH: Final = "crash"
+CRASH_UNDER_LOAD: Final = "crash under load"
 TORN_WRITE: Final = "torn write"
 TIMERS: Final = "long outage or quiet period"
 
@@ -204,6 +219,8 @@ TABLE: Final = (
     Row(CRASH, "cut the followers' power in turn", _power_off_in_turn, POLLED_LEADER),
     Row(CRASH, "fail a sync, restart the node and cut its power", _failed_sync, Has.DATA),
     Row(CRASH, "cut a recovering node's power repeatedly", _interrupted_recovery, Has.REPLICAS),
+
+    Row(CRASH_UNDER_LOAD, "kill all replicas repeatedly under load", _crashes_under_load, Has.REPLICAS),
 
     Row(TORN_WRITE, "power off a node in the middle of a write",
         lambda run: [run.variant("power", TORN_ON_ONE)], Has.DATA),

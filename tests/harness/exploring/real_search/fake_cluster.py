@@ -110,10 +110,10 @@ class FakeRun:
         return trial.outcome(verdict=Verdict.VALID, reach=reach, faults=faults, wall_s=seconds + OVERHEAD_S)
 
 
-def search(space, runs, earlier=(), *, followers=2, total_crash_s=0):
+def search(space, runs, earlier=(), *, followers=2, total_crash_s=0, first_seed=100):
     """Returns the new trials and all outcomes. Each run is planned from the outcomes alone, as after --resume."""
     trials, outcomes = [], list(earlier)
     for number in range(len(outcomes), len(outcomes) + runs):
-        trials.append(RealStrategy(space, outcomes).trial(number, 100 + number))
+        trials.append(RealStrategy(space, outcomes).trial(number, first_seed + number))
         outcomes.append(FakeRun(trials[-1], followers, total_crash_s).play())
     return trials, outcomes

@@ -196,7 +196,7 @@ def test_a_failure_that_does_not_recur_stays_listed(tmp_path):
 
 
 @pytest.mark.parametrize("needs_strict", [True, False])
-@sizes("minutes", 20, slow=30)
+@sizes("minutes", 25, slow=30)
 def test_strict_power_is_blamed_only_after_the_default_has_passed(minutes, tmp_path, needs_strict):
     seen = []
 

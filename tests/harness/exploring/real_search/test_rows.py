@@ -5,7 +5,10 @@ from types import SimpleNamespace
 import pytest
 
 from raftstorm.harness.exploring.real_search.connections import CONNECTIONS, SILENT_CONNECTIONS, connection_rows
-from raftstorm.harness.exploring.real_search.episodes import LAST_STAGE, applicable_rows
+from raftstorm.harness.exploring.real_search.episodes import CRASH_UNDER_LOAD, LAST_STAGE, applicable_rows
+from raftstorm.harness.exploring.real_search.run_context import Background
+from raftstorm.harness.exploring.real_search.schedule import Fault
+from raftstorm.harness.nemesis.commands import Load
 from tests.harness.exploring.real_search.contexts import Overridden, application, cluster
 
 
@@ -21,6 +24,21 @@ def test_resets_need_containers_and_the_connections_of_replicas_can_wait(followe
     plan = SimpleNamespace(backend=SimpleNamespace(provides_servers=has_containers))
     rows = connection_rows(application(followers, plan=plan))
     assert {row.name.split()[0]: row.stage for row in rows if row.family == "calls from api to db"} == stages
+
+
+def crashes_under_load(context):
+    return [row.episode(context) for row in applicable_rows(context) if row.family == CRASH_UNDER_LOAD]
+
+
+@pytest.mark.parametrize(("full_rate", "before", "after"), [(300, [Load(300)], [Load(30)]), (0, [], [])])
+def test_all_replicas_crash_at_the_full_rate_unless_the_user_has_chosen_one(full_rate, before, after):
+    (episode,) = crashes_under_load(cluster().with_background(Background(30, full_rate=full_rate)))
+    steps = [step for step in episode.steps if isinstance(step, Fault | Load)]
+    assert steps == [*before, *[Fault("kill", "all")] * 3, *after]
+
+
+def test_replicas_that_do_not_promise_durability_never_crash_together():
+    assert not crashes_under_load(cluster(volatile_nodes={"n1", "n2", "n3"}))
 
 
 def injections(context):
