@@ -26,7 +26,7 @@ FAULTS = {
     "partition": "isolate-one",
     "power": "one",
 }
-"""The variant to inject for each kind. Packets come first, because verifying them takes longest on a busy machine."""
+"""The variant to inject for each kind."""
 
 
 @pytest.fixture
@@ -37,15 +37,17 @@ def command(name: str, engine: docker.DockerClient, monkeypatch: pytest.MonkeyPa
 
 
 def schedule(directory: Path, kinds: Collection[str], seconds: int) -> list[str]:
-    """Return the options for one fault of each kind, one after another."""
+    """Return the options for one fault of each kind, one after another.
+
+    At fixed times, they would overlap on a busy machine and hide each other's effects. The schedule ends the run."""
     (directory / "faults.toml").write_text(
         "".join(
-            f'[[fault]]\nkind = "{kind}"\nat = {1 + index * (seconds + 2)}\nfor = {seconds}\n'
-            f'variant = "{FAULTS[kind]}"\n'
+            f'[[fault]]\nkind = "{kind}"\nat = {1 + index * (seconds + 0.5)}\nfor = {seconds}\n'
+            f'variant = "{FAULTS[kind]}"\nbegin_when = {{all_nodes = true, writes = 5}}\n'
             for index, kind in enumerate(kinds)
         )
     )
-    return ["--schedule", "faults.toml", "--time-limit", str(1 + len(kinds) * (seconds + 2))]
+    return ["--schedule", "faults.toml", "--time-limit", "180"]
 
 
 @needs_fuse
