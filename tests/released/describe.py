@@ -39,7 +39,7 @@ DOCUMENTED = """
     harness.client harness.errors harness.generator harness.line_session harness.node harness.request_guard
     harness.session harness.system harness.workload harness.world harness.world.http harness.shell.server:start_server
     harness.nemesis.fault harness.nemesis.fault_arguments harness.nemesis.shell_fault workloads.objects
-    workloads.guarantees
+    workloads.guarantees raftstorm.clients.mysql raftstorm.clients.postgres raftstorm.clients.redis
 """
 """The modules and names that the latest release's manual presents to programs and plug-ins."""
 INTERNAL = "raftstorm.harness.exploring.real_"
