@@ -7,6 +7,7 @@ first worker that needs the image builds it while the others wait.
 from __future__ import annotations
 
 import gc
+import logging
 from collections.abc import Generator, Iterator
 from functools import cache
 from pathlib import Path
@@ -120,3 +121,16 @@ def engine() -> Iterator[docker.DockerClient]:
 def _no_own_plugins() -> None:
     """Forgets the plug-ins of the run that an earlier test selected."""
     plugins.select(None)
+
+
+@pytest.fixture(autouse=True)
+def contained_errors() -> Iterator[list[BaseException]]:
+    """Fails a test in which a view has contained an error. A test that expects some clears this list."""
+    errors: list[BaseException] = []
+    handler, log = logging.Handler(), logging.getLogger("raftstorm.contained")
+    handler.emit = lambda record: errors.append(record.exc_info[1])
+    log.addHandler(handler)
+    yield errors
+    log.removeHandler(handler)
+    if errors:
+        raise errors[0]

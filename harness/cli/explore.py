@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import secrets
 from collections.abc import Mapping
-from contextlib import suppress
 from datetime import UTC, datetime
 from importlib.metadata import version
 from pathlib import Path
@@ -39,9 +38,9 @@ from raftstorm.harness.run.config.loading import build_experiment, load_file, no
 from raftstorm.harness.run.config.plan import create_plan
 from raftstorm.harness.run.config.validation import check_expected
 from raftstorm.harness.run.stored_code import require_trusted
-from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options
+from raftstorm.results.views.contained import contained
 
 DEFAULT_MINUTES: Final = 10.0
 REAL_NODE_OPTIONS: Final = frozenset({"system", "compose", "cluster", "server", "inventory", "image"})
@@ -162,10 +161,15 @@ def explore(
 def _report(session: Session, as_json: bool) -> None:
     """Prints the results of a search, writes its page, and exits."""
     echo("\n".join(session.summary()), err=as_json)
-    with suppress(StoreError):  # the verdict stands without its page
-        echo(f"report: {write_search_page(session.store, session.to_json().get('warnings', []))}", err=True)
+    summary: dict[str, Any] = {"verdict": session.verdict.value, "search": str(session.store.folder)}
+    with contained("the JSON summary", session.errors.add):
+        summary = session.to_json()
+    with contained("the report", session.errors.add):
+        echo(f"report: {write_search_page(session.store, summary.get('warnings', []))}", err=True)
+    for line in (errors := sorted(session.errors)):
+        echo(line, err=True)
     if as_json:
-        echo_json(session.to_json())
+        echo_json(summary | {"errors": errors})
     if session.verdict is not Verdict.INVALID:
         if session.explorer.journal_error:
             raise CannotRun(session.explorer.journal_error)

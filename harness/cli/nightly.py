@@ -36,6 +36,7 @@ from raftstorm.results.nightly.journal_entry import format_counts
 from raftstorm.results.nightly.outputs import write_outputs
 from raftstorm.results.nightly.reader import NightlyResult, read_result, read_results
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.views.contained import error_line
 
 if TYPE_CHECKING:
     from raftstorm.harness.execution.batch.dask.executor import DaskCluster
@@ -249,6 +250,8 @@ def _clean_up_and_write_outputs(
         return write_outputs(result, folders, config.settings.expected, repositories)
     except StoreError as error:
         return f"{format_counts(store.entries)}\n{error}"
+    except Exception as error:
+        return f"{format_counts(store.entries)}\n{error_line('the summary', error)}"
 
 
 def _json(store: NightlyStore, result: NightlyResult, planned: Sequence[PlannedRun]) -> dict[str, Any]:

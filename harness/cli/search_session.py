@@ -8,12 +8,12 @@ from __future__ import annotations
 
 import shlex
 from abc import ABC, abstractmethod
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 import msgspec
 
@@ -48,7 +48,10 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import TITLE, SurveyTable
+
+T = TypeVar("T")
 
 
 class _Interruption(msgspec.Struct):
@@ -80,6 +83,8 @@ class Session(ABC):
     verbose: bool = field(default=False, init=False)
     seconds: float = field(default=0.0, init=False)
     interrupted: _Interruption | None = field(default=None, init=False)
+    errors: set[str] = field(default_factory=set, init=False)
+    """A line for each part of the results that could not be shown."""
 
     @property
     def verdict(self) -> Verdict:
@@ -116,6 +121,13 @@ class Session(ABC):
             if progress.interrupted() and not reached_a_limit:
                 self.interrupted = _Interruption(self.seconds, budget_s, explorer.session_runs, max_runs)
 
+    def _part(self, what: str, items: Callable[[], Iterable[T]]) -> list[T]:
+        """Returns the items, or as many as came before an error."""
+        kept: list[T] = []
+        with contained(what, self.errors.add):
+            kept += items()
+        return kept
+
     def _first_stored_run(self, outcomes: Iterable[Outcome]) -> Path | None:
         paths = (self.store.kept_run(self.store.run_name(each)) for each in outcomes)
         return next(filter(None, paths), None)
@@ -128,19 +140,19 @@ class Session(ABC):
         return f"{plural(totals.runs, 'run')} ({len(totals.failures)} invalid, {totals.unknown} unknown)"
 
     def _statistics(self) -> list[str]:
-        return [self._run_counts(), *self._coverage_phrases()]
+        return [self._run_counts(), *self._part("the coverage", self._coverage_phrases)]
 
     def summary(self) -> Iterator[str]:
-        yield from self._verdict_summary()
-        yield from self._hints()
-        yield from self._expected_summary()
+        yield from self._part("the verdict's details", self._verdict_summary) or [self.verdict.upper()]
+        yield from self._part("the hints", self._hints)
+        yield from self._part("the expected failures", self._expected_summary)
         yield f"{', '.join(self._statistics())}, {self.seconds:.0f} s"
         if self.explorer.journal_error:
             yield f"stopped early: {self.explorer.journal_error}"
         if self.interrupted:
             yield f"interrupted: {self.interrupted}"
         flags = self._repeated_flags()
-        if run := self._to_shrink():
+        for run in self._part("the run to shrink", lambda: filter(None, [self._to_shrink()])):
             yield f"shrink: {shlex.join(['raftstorm', 'shrink', str(run), *flags])}"
         if self.explorer.keep_going:  # a search does not store this flag
             flags.insert(0, "--keep-going")
@@ -157,8 +169,8 @@ class Session(ABC):
             yield f"{verdict}: no {failures} in {self._conclusive_runs()}"
         else:
             bugs = self._save_and_list_bugs()
-            yield f"INVALID: {plural(len(bugs), 'failure')}"
-            yield from self._failure_summary(bugs)
+            yield f"INVALID: {plural(len(bugs), 'failure')}" if bugs else "INVALID"
+            yield from self._part("the list of failures", lambda: self._failure_summary(bugs))
             if totals.errors:
                 yield f"warning: {totals.inconclusive_reason}"
         if totals.unknown:
@@ -171,7 +183,9 @@ class Session(ABC):
 
     def _save_and_list_bugs(self) -> list[BugEntry]:
         totals = self.explorer.totals
-        return bug_entries(self.store, totals.failures, totals.runs, save=True)
+        return self._part(
+            "the list of failures", lambda: bug_entries(self.store, totals.failures, totals.runs, save=True)
+        )
 
     def _with_example_of_unknown(self, text: str) -> str:
         """Adds the path of an inconclusive run to `text`. Only a search of real nodes stores such runs."""
@@ -202,11 +216,18 @@ class Session(ABC):
             "seconds": self.seconds,
             "interrupted": msgspec.to_builtins(self.interrupted),
             "faults": dict(sorted(totals.faults.items())),
-            "bugs": [bug.to_json(self.store) for bug in self._save_and_list_bugs()],
-            "findings": [self._failure_json(outcome) for outcome in totals.failures],
-            "expected": [self._expected_json(count) for count in self._expected_counts()],
+            "bugs": [self._bug_json(bug) for bug in self._save_and_list_bugs()],
+            "findings": self._part("the failing runs", lambda: map(self._failure_json, totals.failures)),
+            "expected": self._part("the expected failures", lambda: map(self._expected_json, self._expected_counts())),
             "troubles": [{"seed": outcome.seed, "trouble": outcome.error} for outcome in totals.errors],
         }
+
+    def _bug_json(self, bug: BugEntry) -> dict[str, Any]:
+        name = bug.group.primary.id
+        members = {"number": bug.number, "id": name, "title": name, "seeds": bug.seeds}
+        with contained(f"failure {bug.number}", lambda line: members.update(error=line)):
+            members = bug.to_json(self.store)
+        return members
 
     def _failure_json(self, outcome: Outcome) -> dict[str, Any]:
         path = self._first_stored_run([outcome])
@@ -248,9 +269,12 @@ class SimulatedSession(Session):
 
     def _failure_summary(self, bugs: Sequence[BugEntry]) -> Iterator[str]:
         for bug in bugs:
-            first = next(each for each in self.explorer.totals.failures if each.seed == bug.seeds[0])
-            yield f"  {bug.group.title}, in {len(bug.seeds)} of {self._conclusive_runs()}: {bug.group.brief}"
-            yield f"    {bug.command(self.store) or self._run_command(first)}"
+            yield from self._part(f"failure {bug.number}", partial(self._bug_lines, bug))
+
+    def _bug_lines(self, bug: BugEntry) -> Iterator[str]:
+        first = next(each for each in self.explorer.totals.failures if each.seed == bug.seeds[0])
+        yield f"  {bug.group.title}, in {len(bug.seeds)} of {self._conclusive_runs()}: {bug.error or bug.group.brief}"
+        yield f"    {bug.command(self.store) or self._run_command(first)}"
 
     def _to_shrink(self) -> Path | None:
         # A failing run without faults may have had no operations either, and `shrink` refuses such a run.
@@ -344,11 +368,14 @@ class RealSession(Session):
         return list_lines(bugs, self.store, verbose=self.verbose)
 
     def _not_seen_again(self) -> list[str]:
-        return not_seen_again(self.store, [*self.explorer.totals.failures, *self.explorer.totals.expected])
+        outcomes = [*self.explorer.totals.failures, *self.explorer.totals.expected]
+        return self._part("the last search's failures", lambda: not_seen_again(self.store, outcomes))
 
     def _survey(self) -> SurveyTable | None:
         totals = self.explorer.totals
-        return survey_table(self.store, [*totals.failures, *(run for run in totals.real if not run.findings)])
+        with contained("the survey", self.errors.add):
+            return survey_table(self.store, [*totals.failures, *(run for run in totals.real if not run.findings)])
+        return None
 
     def _verdict_summary(self) -> Iterator[str]:
         verdict, *details = super()._verdict_summary()
@@ -403,7 +430,9 @@ class RealSession(Session):
         return super()._repeated_flags() + ([] if self.jobs is None else ["--jobs", str(self.jobs)])
 
     def _warnings(self) -> list[str]:
-        return [] if self.verdict is Verdict.INVALID else [*warnings(self.explorer.totals.real, self.space)]
+        if self.verdict is Verdict.INVALID:
+            return []
+        return self._part("the warnings", lambda: warnings(self.explorer.totals.real, self.space))
 
     def _to_shrink(self) -> Path | None:
         """Returns a run in which `shrink` would choose the clearest of the bugs that have no schedule."""

@@ -12,8 +12,9 @@ such as a power failure. A *reduction* is an attempt to find a short schedule th
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import Any, Final
 
@@ -46,6 +47,7 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import BUG_REPORT, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.headings import Heading, by_heading
 
 FILE: Final = "bugs.json"
@@ -65,19 +67,19 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     search_runs: int
     """The number of runs in the whole search."""
     schedule: ShortSchedule | None
-    trials: int
+    trials: int = 0
     """The number of trials that were spent in vain on finding a schedule."""
-    patterns: list[str]
+    patterns: list[str] = []
     """The `--expected` patterns that cover the bug."""
-    also_covers: list[int]
+    also_covers: list[int] = []
     """The numbers of the other entries with a failure that the patterns match."""
-    possibly_same_as: int | None
+    possibly_same_as: int | None = None
     """For an entry without a schedule: the first entry whose schedule has shown its symptom."""
     found_in: str
     """A run of the search that showed the bug, or an empty string if none was kept."""
     reduced_run: str
     """A failing run of its schedule, or an empty string if it has none."""
-    other_schedules: dict[str, str]
+    other_schedules: dict[str, str] = {}
     """The run of each further schedule, by its description. It may be for another bug with the same symptom."""
     status: str = ""
     """Either "new" or "still failing", if the last search of the same test had bugs."""
@@ -85,6 +87,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
     """An entry with the same harm and no fault. The faults that are related to this one may then be innocent."""
     used_forms: tuple[str, ...] = ()
     """The client's forms that its operations used, unless it has also failed with plain ones alone."""
+    error: str = ""
+    """Says which part of the entry is missing because of an error in raftstorm."""
 
     @property
     def sightings(self) -> list[Sighting]:
@@ -183,6 +187,8 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
         """Yields the entry as the terminal shows the example of a heading."""
         is_crash = bool(self.group.primary.site)  # the title of a crash already has its error
         yield self.name if is_crash or not self.group.brief else f"{self.name}: {self.group.brief}"
+        if self.error:
+            yield f"   {self.error}"
         if self.cause:
             yield f"   cause: {self.cause}"
         if self.schedule:
@@ -220,6 +226,7 @@ class BugEntry(msgspec.Struct, frozen=True, kw_only=True):
             "bug_report": self.bug_report(store),
             "command": self.command(store),
             "other_schedules": self.alternatives(store),
+            "error": self.error or None,
         }
 
 
@@ -233,14 +240,16 @@ def list_lines(entries: Sequence[BugEntry], store: SearchStore, *, verbose: bool
         if heading.title:
             yield heading.title + (" (these may be one bug)" if heading.further else "")
         for entry in (heading.example, *heading.further):
-            if verbose or entry is heading.example:
-                yield from (f"  {line}" for line in entry.lines(store))
-            elif store.kept_run(entry.reduced_run):
-                yield f"  {entry.name}: {entry.command(store)}"
-            else:
-                yield f"  {entry.name}"
-            if verbose:
-                yield f"     to pass over it: {entry.expected_flags}"
+            lines: list[str] = []
+            with contained(f"failure {entry.number}", lines.append):
+                if verbose or entry.error or entry is heading.example:
+                    lines += entry.lines(store)
+                else:
+                    has_reproducer = store.kept_run(entry.reduced_run)
+                    lines.append(f"{entry.name}: {entry.command(store)}" if has_reproducer else entry.name)
+                if verbose and entry.patterns:
+                    lines.append(f"   to pass over it: {entry.expected_flags}")
+            yield from (f"  {line}" for line in lines)
 
 
 def _file_in(run: Path | None, name: str) -> str | None:
@@ -282,16 +291,25 @@ def bug_entries(
             return _without_repeated_examples(stored.bugs)
 
     bugs = numbered_bugs(outcomes, reductions)
-    entries = _without_repeated_examples([_create_entry(number, bugs, store, reductions, runs) for number in bugs])
-    entries = [replace(entry, obscured_by=_obscured_by(entry, entries)) for entry in entries]
+    errors: dict[int, str] = {}
+    entries = [_bare_entry(number, bug, store, runs) for number, bug in bugs.items()]
+
+    def amend(what: str, amended: Callable[[BugEntry], BugEntry | None]) -> None:
+        for position, entry in enumerate(entries):
+            with contained(f"{what} of failure {entry.number}", partial(errors.setdefault, entry.number)):
+                entries[position] = amended(entry) or entry
+
+    amend("the explanation", lambda entry: _explained(entry, bugs, store, reductions))
+    entries = _without_repeated_examples(entries)
+    amend("the explanation", lambda entry: replace(entry, obscured_by=_obscured_by(entry, entries)))
     if earlier := [sighting for bug in store.earlier_bugs.read() for sighting in bug.sightings]:
-        entries = [replace(entry, status=_status(entry, earlier)) for entry in entries]
+        amend("the status", lambda entry: replace(entry, status=_status(entry, earlier)))
     if save:
+        amend("the bug report", lambda entry: entry.write_unreduced_report(store))
+    if save and not errors:  # a release without the error should not find an incomplete list
         with suppress(StoreError):  # the list can be made again from the journals
             write_atomically(store.folder / FILE, msgspec.json.encode(_StoredList(journal_lengths, entries)))
-            for entry in entries:
-                entry.write_unreduced_report(store)
-    return entries
+    return [replace(entry, error=errors.get(entry.number, "")) for entry in entries]
 
 
 def _obscured_by(entry: BugEntry, entries: Sequence[BugEntry]) -> int | None:
@@ -335,34 +353,43 @@ def _was_seen(bug: Bug) -> bool:
     return bool(bug.occurrences) or any(reduction.source != CARRIED_OVER for reduction in bug.reductions)
 
 
-def _create_entry(
-    number: int, bugs: Mapping[int, Bug], store: SearchStore, reductions: Sequence[Reduction], runs: int
-) -> BugEntry:
-    """Returns the entry for `bugs[number]`. It may refer to the other bugs by their numbers."""
-    bug = bugs[number]
-    others = {other_number: other for other_number, other in bugs.items() if other_number != number}
-    # Runs with the symptom that names the bug are the best examples, so they come first.
-    occurrences = sorted(bug.occurrences, key=lambda each: each.failure.has_name_of(bug.failure), reverse=True)
+def _examples_first(bug: Bug) -> list[Occurrence]:
+    """Runs with the symptom that names the bug are the best examples."""
+    return sorted(bug.occurrences, key=lambda each: each.failure.has_name_of(bug.failure), reverse=True)
+
+
+def _bare_entry(number: int, bug: Bug, store: SearchStore, runs: int) -> BugEntry:
+    """Returns what it takes to name a bug and to reproduce it."""
+    occurrences = _examples_first(bug)
     run_names = (store.run_name(occurrence.outcome) for occurrence in occurrences)
-    found_in = next((name for name in run_names if store.kept_run(name)), "")
-    reduced_run = bug.reductions[0].run if bug.reductions else ""
-    example = _example(bug, [store.kept_run(reduced_run), store.kept_run(found_in)])
-    main_evidence = replace(example, failure=replace(bug.failure, system=""))
     symptom_ids = [symptom.id for occurrence in occurrences for symptom in occurrence.group.symptoms]
-    patterns = _patterns(bug)
     return BugEntry(
         number=number,
-        evidence=_one_for_each_symptom(main_evidence, occurrences),
+        evidence=(ObservedFailure(replace(bug.failure, system=""), text=""),),
         symptoms=list(dict.fromkeys([bug.failure.id, *symptom_ids])),
         seeds=[outcome.seed for outcome in bug.outcomes],
         search_runs=runs,
         schedule=bug.schedule,
+        found_in=next((name for name in run_names if store.kept_run(name)), ""),
+        reduced_run=bug.reductions[0].run if bug.reductions else "",
+    )
+
+
+def _explained(
+    entry: BugEntry, bugs: Mapping[int, Bug], store: SearchStore, reductions: Sequence[Reduction]
+) -> BugEntry:
+    """Completes a bare entry. It may refer to the other bugs by their numbers."""
+    bug = bugs[entry.number]
+    others = {number: other for number, other in bugs.items() if number != entry.number}
+    example = _example(bug, [store.kept_run(entry.reduced_run), store.kept_run(entry.found_in)])
+    patterns = _patterns(bug)
+    return replace(
+        entry,
+        evidence=_one_for_each_symptom(replace(example, failure=entry.group.primary), _examples_first(bug)),
         trials=_unsuccessful_trials(bug, reductions),
         patterns=patterns,
-        also_covers=[other_number for other_number, other in others.items() if _is_covered(other, patterns)],
+        also_covers=[number for number, other in others.items() if _is_covered(other, patterns)],
         possibly_same_as=None if bug.schedule else _first_whose_schedule_shows(bug, others),
-        found_in=found_in,
-        reduced_run=reduced_run,
         used_forms=_used_forms(bug),
         other_schedules={further.schedule.recipe: further.run for further in bug.reductions[1:] if further.schedule},
     )
@@ -411,26 +438,36 @@ def _first_whose_schedule_shows(unreduced: Bug, bugs: Mapping[int, Bug]) -> int 
 
 def _patterns(bug: Bug) -> list[str]:
     """Returns the narrowest patterns that cover a bug's schedule and every occurrence."""
-    failures = [bug.schedule.failure] if bug.schedule else []
     forms = bug.failure.forms
     if not bug.schedule:  # a pattern without the forms would hide the bugs of all others
         forms = tuple(name for name in _used_forms(bug) if all(name in each.forms for each in bug.occurrences))
-    failures += [replace(each.failure, forms=forms) if forms else each.group.primary for each in bug.occurrences]
-    patterns = [narrowest_pattern(failure, _common_circumstance(bug, failure)) for failure in failures]
+    seen = [(bug.schedule.failure, bug.schedule.circumstances)] if bug.schedule else []
+    seen += [(_matched_symptom(each, forms), each.after) for each in bug.occurrences]
+    patterns = []
+    for failure in dict.fromkeys(failure for failure, _ in seen):
+        circumstances = [set(after) for other, after in seen if other.has_name_of(failure)]
+        patterns.append(narrowest_pattern(failure, _common_circumstance(bug, circumstances)))
     return list(dict.fromkeys(patterns))
 
 
-def _common_circumstance(bug: Bug, failure: Failure) -> str:
-    """Returns what this symptom of a bug has always come after, such as "failover", or else an empty string."""
+def _matched_symptom(occurrence: Occurrence, forms: tuple[str, ...]) -> Failure:
+    """A pattern with forms is matched against the anomaly that used them, and any other against the primary symptom.
+
+    No anomaly has the kind DELETED_VALUE. That symptom follows the checker's own, which has the same text."""
+    if not forms:
+        return occurrence.group.primary
+    reported = (each.failure for each in occurrence.group.evidence if each.text == occurrence.listed.text)
+    return replace(next(reported, occurrence.failure), forms=forms)
+
+
+def _common_circumstance(bug: Bug, circumstances: Sequence[set[str]]) -> str:
+    """Returns what a symptom of a bug has always come after, such as "failover", or else an empty string."""
     if bug.failure.trigger == triggers.NO_FAULT:
         return ""  # a failure that needs no fault can also come after one
     if bug.failure.trigger == triggers.UNKNOWN:  # all that is known is that some fault came first
         return triggers.FAULT
-    occurrences = [occurrence for occurrence in bug.occurrences if occurrence.group.primary.has_name_of(failure)]
-    circumstances = [set(occurrence.after) for occurrence in occurrences]
-    if bug.schedule:
-        circumstances.append(set(bug.schedule.circumstances))
-    return triggers.narrowest(set.intersection(*circumstances))
+    common = set.intersection(*circumstances)
+    return triggers.narrowest(common.intersection(bug.schedule.circumstances) if bug.schedule else common)
 
 
 def _is_covered(bug: Bug, patterns: Sequence[str]) -> bool:

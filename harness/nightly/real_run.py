@@ -13,6 +13,7 @@ The *lag* of a child is how late this process woke up while it waited, which sho
 from __future__ import annotations
 
 import atexit
+import html
 import os
 import re
 import shlex
@@ -63,6 +64,7 @@ from raftstorm.results.storage.masking import secret_parameters
 from raftstorm.results.storage.replay_command import explicit_options, replay_command
 from raftstorm.results.storage.store import RunFolder
 from raftstorm.results.storage.untrusted_values import mapping, plain
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import SurveyTable
 
 POLL_INTERVAL_S: Final = 0.05
@@ -291,9 +293,10 @@ def _given_options(run: PlannedRun, search: Search) -> dict[str, Any]:
 
 
 def _search_page(run: PlannedRun) -> bytes:
-    with suppress(BadInput):  # the night does not keep the search's runs, so the page has no links to them
-        return render_search_page(open_search(_search_folder(run)), run_page=None).encode()
-    return b""
+    errors: list[str] = []
+    with contained("the page of this search", errors.append), suppress(BadInput):
+        return render_search_page(open_search(_search_folder(run)), run_page=None).encode()  # its runs are not kept
+    return html.escape("".join(errors)).encode()
 
 
 def _search_entries(

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any, Final, NamedTuple
@@ -33,6 +33,7 @@ from raftstorm.results.nightly.comparison import CurrentFailure, compare_results
 from raftstorm.results.nightly.history import FailureHistory, cell_histories, failure_histories
 from raftstorm.results.nightly.reader import NightlyResult, read_result
 from raftstorm.results.storage.recorded_cluster import display_names
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.headings import by_heading
 
 MAX_RUNS: Final = 200
@@ -112,9 +113,11 @@ def failure_list(request: Request) -> Response:
     store: RunStore = request.app.state.store
     catching_up = not store.refresh()
     nightly = store.nightly_results()
-    searched_bugs = _searched_bugs(store)
-    other_groups = []
-    groups, titles = _groups_in_runs_and_nights(store, nightly)
+    errors: list[str] = []
+    searched_bugs = _searched_bugs(store, errors.append)
+    other_groups, groups, titles = [], list[Group](), dict[Failure, str]()
+    with contained("the failures of runs and nights", errors.append):
+        groups, titles = _groups_in_runs_and_nights(store, nightly)
     for group in groups:
         same_bugs = [bug for bug in searched_bugs if bug.is_same(group.clearest.failure)]
         if same_bugs:
@@ -131,6 +134,7 @@ def failure_list(request: Request) -> Response:
         system_names=_system_names(store, nightly),
         failure_title=failure_title,
         titles=titles,
+        errors=errors,
         catching_up=catching_up,
     )
 
@@ -185,15 +189,16 @@ def _group_by_bug(symptoms: Sequence[Occurrences], bugs: Sequence[FailureGroup])
     return [Group(clearest=members[0], others=members[1:]) for members in ranked]
 
 
-def _searched_bugs(store: RunStore) -> list[SearchedBug]:
-    """Returns the bugs of the latest searches. Those with the same system and `group_key` share a row."""
+def _searched_bugs(store: RunStore, report: Callable[[str], object]) -> list[SearchedBug]:
+    """Returns the bugs of the latest searches. Those with the same system, `group_key` and forms share a row."""
     bugs: dict[tuple[str, ...], SearchedBug] = {}
     for folder in list_searches(store.searches)[:MAX_RESULTS]:
-        with suppress(BadInput):
+        with contained(f"the search {folder.name}", report), suppress(BadInput):
             search = open_search(folder)
             system = str(search.settings.options.get("system") or "raft")
             for entry in bug_entries(search, [*search.journal.read()]):
-                row = bugs.setdefault((system, *entry.group.primary.group_key), SearchedBug(system, []))
+                forms = entry.schedule.forms if entry.schedule else ()
+                row = bugs.setdefault((system, *entry.group.primary.group_key, *forms), SearchedBug(system, []))
                 row.searches.append((folder.name, entry))
     return sorted(bugs.values(), key=lambda bug: rank(bug.entry.group.primary, bug.entry.schedule))
 

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from dataclasses import replace
+from functools import partial
 from typing import Final, NamedTuple
 
 from starlette.requests import Request
@@ -24,8 +25,8 @@ PAGE_SIZE: Final = 60
 
 class Row(NamedTuple):
     run: Entry
-    failures: list[tuple[str, ObservedFailure]]
-    """For each of the run's bugs, its title and the symptom that best matches the search."""
+    failures: Callable[[], list[tuple[str, ObservedFailure]]]
+    """Returns, for each of the run's bugs, its title and the symptom that best matches the search."""
     running: bool
 
 
@@ -70,7 +71,7 @@ def rows(store: RunStore, found: Iterable[Entry], filters: Filters) -> list[Row]
     return [
         Row(
             run,
-            _best_matches(run, words, filters),
+            partial(_best_matches, run, words, filters),
             run.verdict is None and is_running(RunFolder((store.nights if "/" in run.name else store.runs) / run.name)),
         )
         for run in found

@@ -15,6 +15,7 @@ from raftstorm.harness.serve.failure_pages import SUMMARY_POLICY
 from raftstorm.harness.serve.rendering import render
 from raftstorm.harness.serve.run_store import NotFound, RunStore, read_file
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.copy_box import SCRIPT_POLICY
 
 MAX_SEARCHES: Final = 60
@@ -25,11 +26,11 @@ SEARCH_POLICY: Final = (
 
 def search_list(request: Request) -> Response:
     store: RunStore = request.app.state.store
-    searches = []
+    searches, errors = [], list[str]()
     for folder in list_searches(store.searches)[:MAX_SEARCHES]:
-        with suppress(BadInput):
+        with contained(f"the search {folder.name}", errors.append), suppress(BadInput):
             searches.append((folder.name, totals_of([*open_search(folder).journal.read()])))
-    return render(request, "searches.html.j2", searches=searches, folder=str(store.searches))
+    return render(request, "searches.html.j2", searches=searches, errors=errors, folder=str(store.searches))
 
 
 def search_page(request: Request) -> Response:

@@ -35,6 +35,7 @@ from raftstorm.harness.serve.run_list import run_list
 from raftstorm.harness.serve.run_page import compare_page, timelines
 from raftstorm.harness.serve.run_store import NotFound, RunStore
 from raftstorm.results.storage.errors import StoreError
+from raftstorm.results.views.contained import error_line
 
 SHUTDOWN_TIMEOUT_S: Final = 1
 """Keeps shutdown short, since live pages never close their connections."""
@@ -115,7 +116,7 @@ def application(
             Mount("/static/shared", StaticFiles(directory=SHARED)),
             Mount("/static", StaticFiles(directory=HERE / "static")),
         ],
-        exception_handlers={StoreError: _store_error, HTTPException: _http_error},
+        exception_handlers={StoreError: _store_error, HTTPException: _http_error, Exception: _unexpected_error},
     )
     app.router.redirect_slashes = False  # Starlette's redirect is absolute, which breaks behind a proxy
     app.state.store = store
@@ -142,6 +143,10 @@ def _with_slash(request: Request) -> Response:
 def _store_error(request: Request, error: Exception) -> Response:
     status = HTTPStatus.NOT_FOUND if isinstance(error, NotFound) else HTTPStatus.BAD_REQUEST
     return render(request, "error.html.j2", status, message=str(error))
+
+
+def _unexpected_error(request: Request, error: Exception) -> Response:
+    return render(request, "error.html.j2", HTTPStatus.INTERNAL_SERVER_ERROR, message=error_line("this page", error))
 
 
 def _http_error(request: Request, error: Exception) -> Response:

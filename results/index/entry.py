@@ -31,8 +31,9 @@ from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.recorded_cluster import system_name
 from raftstorm.results.storage.sanitize import printable
 from raftstorm.results.storage.store import RunFolder, created_ns
-from raftstorm.results.storage.stored_verdict import decode_verdict
+from raftstorm.results.storage.stored_verdict import StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.summary import Field, summary_fields
 
 FILE = TypeVar("FILE", bound=msgspec.Struct)
@@ -180,8 +181,11 @@ def _notes(folder: RunFolder) -> Iterator[str]:
             yield note_text(msgspec.json.decode(history.readline(), type=Event))
 
 
-def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Failure, str], list[Field]]:
-    """Returns the `entry`, `anomaly_text` and `causes` of an `IndexedRun`, and the summary."""
+_Contents = tuple[Entry, dict[Failure, str], dict[Failure, str], list[Field]]
+"""The `entry`, `anomaly_text` and `causes` of an `IndexedRun`, and the summary."""
+
+
+def _read_files(folder: RunFolder) -> _Contents:
     created = f"{datetime.fromtimestamp(created_ns(folder.path) / 1e9, UTC):%Y-%m-%dT%H:%M:%SZ}"
     try:
         run, verdict = folder.run(), folder.verdict()
@@ -203,12 +207,17 @@ def _read_files(folder: RunFolder) -> tuple[Entry, dict[Failure, str], dict[Fail
     )
     if verdict is None or result is None:
         return msgspec.structs.replace(entry, why_none=why_none), {}, {}, []
-    stored = decode_verdict(verdict)
+    entry, errors = msgspec.structs.replace(entry, verdict=result.verdict), list[str]()
+    with contained("the result of this run", errors.append):
+        return _with_result(entry, result, run, decode_verdict(verdict))
+    return msgspec.structs.replace(entry, doubt=errors[0]), {}, {}, []
+
+
+def _with_result(entry: Entry, result: _VerdictFields, run: Mapping[str, Any], stored: StoredVerdict) -> _Contents:
     texts_by = texts_by_failure(run, stored)
     fields = summary_fields(stored, run)
     checked = msgspec.structs.replace(
         entry,
-        verdict=result.verdict,
         doubt=next((field.text for field in fields if field.label == "Inconclusive"), None),
         operations=result.operations.total,
         interrupted=result.interrupted,

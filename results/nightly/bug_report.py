@@ -52,6 +52,7 @@ from raftstorm.results.storage.sanitize import encodable, for_terminal
 from raftstorm.results.storage.store import BUG_REPORT, PRIVATE_PART, SOURCES, STACKS, RunFolder, write_atomically
 from raftstorm.results.storage.stored_verdict import StoredAnomaly, StoredVerdict, decode_verdict
 from raftstorm.results.storage.untrusted_values import listing, mapping, number, plain, whole
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.headline import Headline, headline
 
 MAX_FAULTS: Final = 6
@@ -82,11 +83,14 @@ _POWER_FAILURE: Final = (
 
 def write_bug_report(folder: RunFolder, failure: Failure) -> None:
     """Writes the report of a reduced run into its directory. Raises StoreError."""
-    if blocks := report_blocks(folder, failure):
-        if sources := json.loads(folder.text_of(SOURCES) or "{}"):
+    blocks: list[str] = []
+    with contained("this bug report", lambda line: blocks.append(escape(line))):
+        blocks += report_blocks(folder, failure)
+        if blocks and (sources := json.loads(folder.text_of(SOURCES) or "{}")):
             blocks += [PRIVATE_PART, *_section("Servers", _limited(_servers(sources)))]
             if not folder.run().get(IN_TURN):
                 blocks += _section("Requests", _requests(failure.workload, sources))
+    if blocks:
         write_atomically(folder.path / BUG_REPORT, encode(blocks))
     (folder.path / SOURCES).unlink(missing_ok=True)
 

@@ -52,6 +52,7 @@ from raftstorm.results.nightly.reproductions import expected_groups
 from raftstorm.results.nightly.versions import version_key
 from raftstorm.results.storage.claims import Claim
 from raftstorm.results.storage.recorded_cluster import display_names
+from raftstorm.results.views.contained import contained
 
 
 class Status(StrEnum):
@@ -144,6 +145,10 @@ class Comparison:
     unmatched: Sequence[str] = ()
     """The `expected` patterns that matched no failure."""
     system_names: Mapping[str, str] = field(default_factory=dict)
+    unexplained: int = 0
+    """The number of unexpected failures that an error has kept out of `failures`."""
+    errors: list[str] = field(default_factory=list)
+    """A line for each part of the summaries that could not be shown. Rendering them may add to it."""
 
 
 def nightly_verdict(result: NightlyResult, expected: Sequence[str]) -> Verdict:
@@ -175,13 +180,18 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
     comparable_nights = _comparable_nights(current, earlier)
     groups = groups_in(current.conclusive)
     expected_tonight = expected_groups(groups, expected)
-    failures = []
+    failures, absent, errors = [], list[AbsentFailure](), list[str]()
+    unexplained = 0
     for group in merge_by_first_bad_commit(groups, all_results, expected_tonight):
-        origin = _find_origin(group, current, past_runs, comparable_nights)
         is_expected = any(group.primary == expected_group.primary for expected_group in expected_tonight)
-        failures.append(_describe(group, current, origin, latest_bisection(group, all_results), is_expected))
-    periods = absent_periods(current, earlier, expected)
-    absent = [_absent_failure(period, expected) for period in periods if period.clean]
+        with contained(f"the failure {group.primary.id}", errors.append):
+            origin = _find_origin(group, current, past_runs, comparable_nights)
+            failures.append(_describe(group, current, origin, latest_bisection(group, all_results), is_expected))
+            continue
+        unexplained += not is_expected
+    with contained("the failures that have not recurred", errors.append):
+        periods = absent_periods(current, earlier, expected)
+        absent += (_absent_failure(period, expected) for period in periods if period.clean)
     expected_by_cells = []
     for run in current.conclusive:
         expected_by_cells += restore_groups(run.expected) + restore_groups(run.tolerated)
@@ -191,6 +201,8 @@ def compare_results(current: NightlyResult, earlier: Sequence[NightlyResult], ex
         regressions=confirmed_regressions(current, earlier),
         unmatched=[pattern for pattern in expected if not expected_groups(groups + expected_by_cells, [pattern])],
         system_names=display_names((run.tested.system, run.tested.name) for run in [*past_runs, *current.runs]),
+        unexplained=unexplained,
+        errors=errors,
     )
 
 

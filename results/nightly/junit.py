@@ -7,6 +7,7 @@ the cell has ever had is another test, which passes when the failure does not oc
 from __future__ import annotations
 
 from collections.abc import Sequence
+from functools import partial
 from typing import Final
 from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
@@ -31,6 +32,8 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
         case = _add_case(suite, "canary", "is found")
         if not result.canary_found:
             SubElement(case, "error", type="canary", message=f"not found in {plural(len(result.canary), 'run')}")
+    if comparison.unexplained:  # these failures have no test of their own
+        _add_error(_add_case(suite, "summary", "lists every failure"), " ".join(comparison.errors))
     for pattern in comparison.unmatched:
         SubElement(_add_case(suite, "expected", pattern), "skipped", message="the pattern matched nothing")
     past = [run for older in earlier for run in older.conclusive if run.failures]
@@ -52,6 +55,10 @@ def render_junit(result: NightlyResult, earlier: Sequence[NightlyResult], compar
 
 def _add_case(suite: Element, cell: str, name: str, seconds: float = 0.0) -> Element:
     return SubElement(suite, "testcase", classname=clean(f"raftstorm.{cell}"), name=clean(name), time=f"{seconds:.1f}")
+
+
+def _add_error(case: Element, line: str) -> None:
+    SubElement(case, "error", type="raftstorm", message=clean(line))
 
 
 def _add_runs_case(suite: Element, cell: str, runs: Sequence[JournalEntry], unexpected: Sequence[str]) -> None:
@@ -90,7 +97,8 @@ def _add_failure_cases(
     names = {group.primary.group_key: _test_name(group) for group in [*groups_in(runs), *past]}
     for failure in current:
         case = _add_case(suite, cell, names.get(failure.failure.group_key) or _test_name(failure.group))
-        _describe_failure(case, failure, runs)
+        with text_summary.explaining(failure, partial(_add_error, case)):
+            _describe_failure(case, failure, runs)
     for group in past:
         if not any(group.matches(failure.group) for failure in current):
             case = _add_case(suite, cell, _test_name(group))

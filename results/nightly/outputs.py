@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from hashlib import sha256
@@ -30,6 +30,7 @@ from raftstorm.results.storage.sanitize import for_terminal, to_json
 from raftstorm.results.storage.store import RunFolder, make_folder, write_atomically
 from raftstorm.results.storage.untrusted_values import plain
 from raftstorm.results.views import report
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.survey_table import TITLE
 
 FORMAT: Final = 1
@@ -50,23 +51,34 @@ def write_outputs(
     folder = result.folder
     history = read_results(path for path in earlier if path.resolve() != folder.resolve())
     comparison = compare_results(result, history, expected)
+    add_error = comparison.errors.append
     for failure in comparison.failures:
-        _add_commits_to_reports(folder, failure)
-    copies = collect_artifacts(result, comparison.failures)
-    annotated = [_annotate(failure, folder, copies, sources) for failure in comparison.failures]
+        with text_summary.explaining(failure, add_error):
+            _add_commits_to_reports(folder, failure)
+    copies, annotated = collect_artifacts(result, comparison.failures), [*comparison.failures]
+    for position, failure in enumerate(annotated):
+        with text_summary.explaining(failure, add_error):
+            annotated[position] = _annotate(failure, folder, copies, sources)
     comparison = replace(comparison, failures=annotated)
 
-    markdown = render_markdown(result, comparison)
-    write_atomically(folder / "summary.md", markdown)
-    write_atomically(folder / "night.json", msgspec.json.format(to_json(_json(result, comparison)), indent=1) + b"\n")
-    write_atomically(folder / "junit.xml", render_junit(result, history, comparison))
-    write_atomically(folder / "index.html", render_html(result, history, comparison, copies))
     shutil.rmtree(folder / ISSUES, ignore_errors=True)
-    for path, text in render_issues(result, history, comparison).items():
+    files: dict[str, bytes] = {}
+    with contained(ISSUES, add_error):
+        files |= render_issues(result, history, comparison)
+    renderers: dict[str, Callable[[], bytes]] = {
+        "summary.md": lambda: render_markdown(result, comparison),
+        "junit.xml": lambda: render_junit(result, history, comparison),
+        "index.html": lambda: render_html(result, history, comparison, copies),
+        "night.json": lambda: msgspec.json.format(to_json(_json(result, comparison)), indent=1) + b"\n",
+    }
+    for name, render in renderers.items():
+        with contained(name, add_error):
+            files[name] = render()
+    for path, content in files.items():
         make_folder((folder / path).parent)
-        write_atomically(folder / path, text)
-    _append_to_job_summary(markdown)
-    return for_terminal(render_text(result, comparison))
+        write_atomically(folder / path, content)
+    _append_to_job_summary(files.get("summary.md", b""))
+    return for_terminal("\n".join([render_text(result, comparison), *dict.fromkeys(comparison.errors)]))
 
 
 def _add_commits_to_reports(folder: Path, failure: CurrentFailure) -> None:
@@ -112,6 +124,7 @@ def _json(result: NightlyResult, comparison: Comparison) -> dict[str, Any]:
         "missing": comparison.absent,
         "unmatched": comparison.unmatched,
         "slower": comparison.regressions,
+        "errors": [*dict.fromkeys(comparison.errors)],
     }
 
 
@@ -144,7 +157,8 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     for heading in text_summary.headings(comparison)[:MAX_DETAILED]:
         if heading.title:
             blocks.append(f"## {escape(heading.title)}")
-        blocks += _failure_blocks(result, comparison, heading.example)
+        with text_summary.explaining(heading.example, comparison.errors.append):
+            blocks += _failure_blocks(result, comparison, heading.example)
         if heading.further:
             lines = (text_summary.further_symptom(failure, comparison) for failure in heading.further)
             blocks.append("\n".join(f"- {escape(line)}" for line in lines))
@@ -158,7 +172,7 @@ def render_markdown(result: NightlyResult, comparison: Comparison) -> bytes:
     if reasons := text_summary.inconclusive_reasons(result)[:MAX_DETAILED]:
         items = (f"- {plural(count, 'run')} of {escape(reason)}" for reason, count in reasons)
         blocks += ["### Inconclusive runs", "\n".join(items)]
-    return encode(blocks)
+    return encode([*blocks, *map(escape, dict.fromkeys(comparison.errors))])
 
 
 def _table(header: Sequence[str], *rows: Sequence[str]) -> str:
@@ -187,9 +201,12 @@ def _issue_updates(result: NightlyResult, comparison: Comparison) -> Iterator[tu
     for failure, row in zip(comparison.failures, failure_rows, strict=True):
         if not failure.expected:
             where = f"On {day}, in {row.frequency} runs of {', '.join(failure.cells)}: {row.note}."
-            report = _report(result, failure)
-            heading, *details = _failure_blocks(result, comparison, failure, is_described=bool(report))
-            yield "open", failure.group, [*report, heading, escape(where), *details]
+            blocks = [escape(where)]
+            with text_summary.explaining(failure, comparison.errors.append):
+                report = _report(result, failure)
+                heading, *details = _failure_blocks(result, comparison, failure, is_described=bool(report))
+                blocks = [*report, heading, *blocks, *details]
+            yield "open", failure.group, blocks
     for absent, row in zip(comparison.absent, absent_rows, strict=True):
         is_fixed = absent.more == 0
         if is_fixed and not absent.expected:

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager
 from datetime import datetime
 from typing import Final, NamedTuple
 
@@ -38,6 +39,7 @@ from raftstorm.results.nightly.versions import (
 )
 from raftstorm.results.storage.recorded_cluster import describe_build
 from raftstorm.results.storage.untrusted_values import plain
+from raftstorm.results.views.contained import contained
 from raftstorm.results.views.headings import Heading, by_heading
 from raftstorm.results.views.survey_table import TITLE, SurveyTable
 
@@ -82,20 +84,25 @@ def render_text(result: NightlyResult, comparison: Comparison) -> str:
     lines += [f"SKIPPED  {cells}: {reason}" for cells, reason in skip_reasons(result)]
     unexpected = [heading for heading in headings(comparison) if not heading.example.expected]
     for position, heading in enumerate(unexpected[:MAX_FAILURES]):
-        if heading.title:  # a search's list is shown as the search shows it
-            example = heading.example
-            lines += [heading.title, f"  {title(example.failure, comparison)}: {plain(example.group.brief, 300)}"]
-            facts = {"Cause": plain(example.cause, 600), "Trigger": plain(example.trigger, 600)}
-            lines += [f"    {label.lower()}: {text}" for label, text in facts.items() if text]
-            lines += [f"  {line}" for line in _next_steps(example)]
-            lines += [f"  {further_symptom(failure, comparison)}" for failure in heading.further]
-        elif position < MAX_DETAILED:
-            lines += _details(heading.example, comparison)
+        with explaining(heading.example, lines.append):
+            if heading.title:  # a search's list is shown as the search shows it
+                example = heading.example
+                lines += [heading.title, f"  {title(example.failure, comparison)}: {plain(example.group.brief, 300)}"]
+                facts = {"Cause": plain(example.cause, 600), "Trigger": plain(example.trigger, 600)}
+                lines += [f"    {label.lower()}: {text}" for label, text in facts.items() if text]
+                lines += [f"  {line}" for line in _next_steps(example)]
+                lines += [f"  {further_symptom(failure, comparison)}" for failure in heading.further]
+            elif position < MAX_DETAILED:
+                lines += _details(heading.example, comparison)
     if any(each.failure for each in result.reproductions()):
         lines.append(f"Details of the expected failures: {portable_path(result.folder / 'index.html')}")
     for name, survey in surveys(result).items():
         lines += [f"{name}. {TITLE}:", *survey.lines()]
     return "\n".join(lines)
+
+
+def explaining(failure: CurrentFailure, report: Callable[[str], object]) -> AbstractContextManager[None]:
+    return contained(f"the failure {failure.failure.id}", report)
 
 
 def tested(runs: Sequence[JournalEntry]) -> str:
@@ -140,14 +147,17 @@ def further_symptom(failure: CurrentFailure, comparison: Comparison) -> str:
 
 
 def _failure_row(failure: CurrentFailure, comparison: Comparison) -> Row:
-    what = f"{title(failure.failure, comparison)}, {_cells(failure.cells)}"
-    return Row(failure.status, what, frequency(failure), origin(failure))
+    with explaining(failure, comparison.errors.append):
+        what = f"{title(failure.failure, comparison)}, {_cells(failure.cells)}"
+        return Row(failure.status, what, frequency(failure), origin(failure))
+    return Row(failure.status, plain(failure.failure.id, MAX_WIDTH))
 
 
 def headline(result: NightlyResult, comparison: Comparison) -> str:
-    unexpected = sum(not failure.expected for failure in comparison.failures)
+    listed = sum(not failure.expected for failure in comparison.failures)
+    unexpected = listed + comparison.unexplained
     reproduced = sum(each.failure is not None for each in result.reproductions())  # those that a cell must show
-    expected = len(comparison.failures) - unexpected + reproduced
+    expected = len(comparison.failures) - listed + reproduced
     counts = {"unexpected failure": unexpected, "expected failure": expected, "regression": len(comparison.regressions)}
     parts = [plural(count, noun) for noun, count in counts.items() if count]
     if result.coverage_gaps() and not unexpected:

@@ -16,11 +16,12 @@ from jinja2.bccache import Bucket, BytecodeCache
 
 from raftstorm.results.storage.errors import StoreError
 from raftstorm.results.storage.store import write_atomically
+from raftstorm.results.views.contained import contained_html
 
 
 def html_environment(*folders: Path) -> Environment:
     """Returns an environment for the templates in these directories. It escapes every value."""
-    return Environment(
+    environment = Environment(
         loader=FileSystemLoader(folders),
         bytecode_cache=TemplateCache(),
         autoescape=True,
@@ -28,6 +29,8 @@ def html_environment(*folders: Path) -> Environment:
         trim_blocks=True,
         lstrip_blocks=True,
     )
+    environment.globals["contained"] = contained_html
+    return environment
 
 
 class TemplateCache(BytecodeCache):

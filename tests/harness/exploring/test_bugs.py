@@ -261,7 +261,7 @@ def test_all_four_views_show_the_stored_entries(seed, tmp_path, monkeypatch):
     assert f"\n{headings(comparison)[0].title}\n" in render_text(NightlyResult(Path(), ()), comparison)
     night = [(each.group.title, each.trigger, each.seen, [*each.patterns]) for each in night_of(store, outcomes)]
     assert sorted(night) == sorted(expected)
-    assert [row.entry for row in _searched_bugs(SimpleNamespace(searches=tmp_path))] == entries
+    assert [row.entry for row in _searched_bugs(SimpleNamespace(searches=tmp_path), pytest.fail)] == entries
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -283,7 +283,7 @@ def test_a_pattern_covers_its_own_entry_and_names_any_other_that_it_covers(seed,
 def test_serve_keeps_the_classes_of_two_searches_apart(tmp_path):
     for name, text in (("a", "lost/none"), ("b", "lost/cut"), ("c", "lost/kill")):
         stored(tmp_path, runs(text), []).folder.rename(tmp_path / name)
-    rows = _searched_bugs(SimpleNamespace(searches=tmp_path))
+    rows = _searched_bugs(SimpleNamespace(searches=tmp_path), pytest.fail)
     assert [sorted(name for name, _ in row.searches) for row in rows] == [["a"], ["b", "c"]]
 
 
